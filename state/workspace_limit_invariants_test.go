@@ -279,6 +279,12 @@ func isPlacedTwice(c *PlaceRuns, run string) bool {
 	return n > 1
 }
 
+// failsWithItsSetup reports whether a run has failed because its setup has ended or expired.
+func failsWithItsSetup(v View, r *model.Run) bool {
+	setup := v.Instance(r.Spec.AwaitedSetup())
+	return r.Reason == model.ReasonSetupFailed && (setup == nil || setup.IsEndedJob())
+}
+
 // timesKept requires that nothing happens before its due time.
 func timesKept(before, after View, cmd Command) error {
 	_, ticked := cmd.(*Tick)
@@ -297,7 +303,8 @@ func timesKept(before, after View, cmd Command) error {
 		case r.Log == model.LogDeleted && old.Log != r.Log && removedNodes.Get(after, "id", r.Node) == nil &&
 			(old.Log != model.LogDeleting || report == nil || report.Node != r.Node):
 			return fmt.Errorf("retention: the results of %s went without an order", r.ID)
-		case ticked && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted":
+		case ticked && old.Phase == model.PhasePending && r.Phase.IsTerminal() && r.Reason != "start_timeout" && r.Reason != "deleted" &&
+			!failsWithItsSetup(after, r):
 			return fmt.Errorf("tick: run %s waited and is %s (%s)", r.ID, r.Phase, r.Reason)
 		case r.Phase.IsTerminal() && r.Warnings != nil:
 			return fmt.Errorf("run %s is %s and warned: %+v", r.ID, r.Phase, r.Warnings)
