@@ -52,22 +52,6 @@ func (t instanceRules) startOver(job *model.Instance) error {
 	return nil
 }
 
-// discardSetupVolume makes a setup job's next run start on a new volume, and returns the updated job. Otherwise the
-// commands would run among their own leftovers, and the report would miss what those were built from. It does nothing
-// for other instances.
-func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *model.Instance {
-	adoptsContainer := next.Volume != ""
-	old := volumes.Get(t, "id", job.Volume)
-	if !job.IsSetup() || old == nil || adoptsContainer {
-		return job
-	}
-
-	t.discard(old, "the setup is starting over")
-	fresh := *job
-	fresh.Volume = ""
-	return &fresh
-}
-
 // hasPartialBuild reports whether inst is a failed incremental setup that the leader has yet to save. run is its latest
 // run, or nil.
 func hasPartialBuild(inst *model.Instance, run *model.Run) bool {

@@ -78,3 +78,14 @@ func TestQueuedSetupKeepsItsSettings(t *testing.T) {
 	withVariable := &UpdateInstance{ID: "u", Spec: model.Spec{Env: []process.EnvVar{{Name: "A", Value: "1"}}}}
 	expectEqual(t, "a new variable is refused", update(withVariable) != nil, true)
 }
+
+func TestFailedSetupFreesItsVolume(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready")
+	w.play("create failed kind=job setup home=/data run=r1 on=n1\nreport n1 run=r1:failed")
+	w.play("create unsaved kind=job setup home=/data run=r2 on=n1\nreport n1 run=r2:succeeded")
+	w.mustApplyAsLeader(&FinishSetup{Job: "unsaved", Run: "r2", Failure: "disk full"})
+
+	expectEqual(t, "volume after a failed run", w.store.View().Instance("failed").Volume, "")
+	expectEqual(t, "volume after a failed save", w.store.View().Instance("unsaved").Volume, "r2")
+}

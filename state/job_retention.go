@@ -53,6 +53,8 @@ func (t retentionRules) updateAll() {
 			continue
 		}
 
+		job = t.volumes.discardFailedSetupVolume(job)
+
 		finishedAt := job.Since // when the job's current status began
 		if isExemptFromExpiry(job) {
 			t.put(job, model.Expiry{EndedAt: finishedAt})
@@ -76,8 +78,8 @@ func isExemptFromExpiry(job *model.Instance) bool {
 	return job.Keep || !job.ToBeDeletedAt.IsZero() || awaitsTransfer
 }
 
-// maxSetupRetention limits how long a failed setup is kept. Its volume can hold gigabytes, and each attempt to fix it
-// leaves another one.
+// maxSetupRetention limits how long a failed setup is kept. Each attempt to fix it leaves another one, and one whose
+// save failed still has its volume.
 var maxSetupRetention = model.Retention{Unit: model.RetentionDays, Value: 1}
 
 // periodOf returns how long a job is kept once it has finished.
