@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -23,6 +24,9 @@ type setupBuild struct {
 	job     *model.Instance
 	image   string                      // the name that the job's image will have
 	request model.CreateInstanceRequest // finds the image in the cache
+
+	// rerun is set if the setup has run before with the same settings, and runs again because files have changed.
+	rerun bool
 }
 
 // jobName returns the name of the job that runs the setup on the upload with the given checksum. Jobs with the same
@@ -82,7 +86,8 @@ func (n *createFlags) startSetup(
 	}
 
 	image := setupcache.ImageName(model.Slugify(s.planned.Plan.Spec.Image), job.ID)
-	return &setupBuild{job: job, image: image, request: r}, nil
+	rerun := len(s.planned.Plan.CachedSetups) > 0 && !n.rebuild
+	return &setupBuild{job: job, image: image, request: r, rerun: rerun}, nil
 }
 
 // createOrJoinSetup returns the setup job with r's name, which it creates unless one is in progress.
@@ -163,6 +168,8 @@ func (n *createFlags) awaitSetup(ctx context.Context, a *cli.App, cl *client.Cli
 // follow shows the job's logs and the progress of the save, until the image exists or the setup has failed. whatFailed
 // begins the error in that case.
 func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, whatFailed string) error {
+	started := time.Now()
+
 	// A successful setup is deleted, so the wait ends with an error either way.
 	waitErr := waitForJob(ctx, a.WithOutputAsNotes(), cl, b.job, jobWaitFlags{logs: true})
 	if ctx.Err() != nil || model.CodeOf(waitErr) == model.CodeUnavailable {
@@ -189,7 +196,19 @@ func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, 
 			noteSavedSetup(a, cached)
 		}
 	}
+	if b.shouldBeIncremental(time.Since(started)) {
+		a.PrintNote(`If the commands are safe to rerun on their own result, add "incremental: true" to the setup in %s `+
+			"to make reruns faster", berthFileName)
+	}
 	return nil
+}
+
+// slowRerun is how long a rerun must take for berth to suggest an incremental setup.
+const slowRerun = time.Minute
+
+// shouldBeIncremental reports whether a setup that took this long would gain from being incremental.
+func (b *setupBuild) shouldBeIncremental(took time.Duration) bool {
+	return b.rerun && b.request.Incremental == nil && took > slowRerun
 }
 
 // noteSavedSetup tells the user about a new setup image, and what will make the setup run again.

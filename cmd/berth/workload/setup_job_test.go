@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"testing"
+	"time"
 
 	"berth/api/client"
 	"berth/model"
@@ -68,5 +69,18 @@ func TestSetupThatJustSucceededHasNotFailed(t *testing.T) {
 		if got := hasFailedSetup(t.Context(), cl, earlier); got != want {
 			t.Errorf("with the setup gone and the instance waiting for %q: got %v, want %v", awaited, got, want)
 		}
+	}
+}
+
+func TestOnlyASlowRerunShouldBeIncremental(t *testing.T) {
+	first := setupBuild{}
+	rerun := setupBuild{rerun: true}
+	update := setupBuild{rerun: true, request: model.CreateInstanceRequest{Incremental: &model.IncrementalSetup{}}}
+
+	if !rerun.shouldBeIncremental(2 * time.Minute) {
+		t.Error("no suggestion after a slow rerun")
+	}
+	if rerun.shouldBeIncremental(time.Second) || first.shouldBeIncremental(time.Hour) || update.shouldBeIncremental(time.Hour) {
+		t.Error("a needless suggestion")
 	}
 }
