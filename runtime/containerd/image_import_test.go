@@ -197,7 +197,8 @@ func TestImagesOfAMember(t *testing.T) {
 	tier.Invariant(t)
 	r := shared.openWith(t, func(c *Config) { c.MaxWorkspaceBytes, c.MaxMemberBytes = 64*mib, 8*mib })
 	importAs := func(owner, name string) error {
-		archive := demoArchive(t, ociarchive.Options{Name: name})
+		// The file gives each name its own layer, since a shared one would count only once.
+		archive := demoArchive(t, ociarchive.Options{Name: name, Files: map[string][]byte{"opt/name": []byte(name)}})
 		images, err := r.Import(t.Context(), bytes.NewReader(archive), oci.Scope{Workspace: "lab", Owner: owner}.StoredName(""))
 		for _, image := range images {
 			t.Cleanup(func() { _ = r.RemoveImage(context.Background(), image.Reference) }) // a replaced image is removed twice

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -236,6 +237,13 @@ func TestSaveLimits(t *testing.T) {
 		}
 		f.shell("limits", "mv /x /tmp/$$")
 	}
+
+	// Only one image with such a file fits.
+	const addFile = "head -c 1500000 /dev/urandom >/random"
+	f.shell("limits", addFile)
+	if err := save(savedName); err != nil {
+		t.Fatal(err)
+	}
 	given := oci.Scope{Workspace: anna.Workspace}.StoredName("anna.berth/env:latest")
 	if _, err := f.PublishImage(t.Context(), savedName, given); err != nil {
 		t.Fatal(err)
@@ -243,6 +251,7 @@ func TestSaveLimits(t *testing.T) {
 	if err := f.RemoveImage(t.Context(), savedName); err != nil {
 		t.Fatal(err)
 	}
+	f.shell("limits", addFile)
 	if err := save(savedName); !errors.Is(err, runtime.ErrNoSpace) {
 		t.Errorf("a member gets space by giving an image: %v", err)
 	}
@@ -288,5 +297,56 @@ func TestSaveOfChangingFiles(t *testing.T) {
 	}
 	if report, err := layerdiff.Write(t.Context(), hanging, request, time.Millisecond, io.Discard); err != nil || !strings.Contains(report.Error, "read stalled") {
 		t.Errorf("a process that hangs: %+v, %v", report, err)
+	}
+}
+
+// TestSharedLayersCountOnce saves many small changes to one large image, under a quota that fits it only once.
+func TestSharedLayersCountOnce(t *testing.T) {
+	tier.Invariant(t)
+	const quotaMiB = 30
+	f := newSaveFixture(t, quotaMiB)
+	policy, err := Config{MaxWorkspaceBytes: quotaMiB * mib, MaxMemberBytes: quotaMiB * mib}.ImagePolicy()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.SetImagePolicy(policy)
+
+	save := func(container, base, tag string) (string, error) {
+		name := anna.StoredName("docker.io/library/env:" + tag)
+		_, err := f.Save(t.Context(), runtime.SaveSpec{Container: container, Base: base, Name: name})
+		return name, err
+	}
+
+	f.importDemo(ociarchive.Options{})
+	f.startOnDisk("clean", demoImage)
+	f.shell("clean", "head -c 8000000 /dev/urandom >/large")
+	large, err := save("clean", demoImage, "large")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// Other files fill the disk faster than the quota allows, so each save has to measure what it has unpacked itself.
+	var checks atomic.Uint64
+	f.Statfs = func(_ string, stat *unix.Statfs_t) error {
+		*stat = unix.Statfs_t{Bsize: mib, Blocks: 1 << 20, Bavail: 1<<20 - quotaMiB*checks.Add(1)}
+		return nil
+	}
+
+	f.startOnDisk("update", large)
+	for i := range 10 {
+		f.shell("update", fmt.Sprintf("echo %d >/small", i))
+		if _, err := save("update", large, strconv.Itoa(i)); err != nil {
+			t.Fatalf("update %d: %v", i, err)
+		}
+	}
+
+	// The large layer still counts when only the updates have it.
+	f.remove("update")
+	if err := f.RemoveImage(t.Context(), large); err != nil {
+		t.Fatal(err)
+	}
+	f.shell("clean", "head -c 8000000 /dev/urandom >/large")
+	if _, err := save("clean", demoImage, "other"); !errors.Is(err, runtime.ErrNoSpace) {
+		t.Errorf("a second large layer: %v", err)
 	}
 }

@@ -34,6 +34,9 @@ type diskSpace struct {
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
 
+	// errQuota is set if max is what's left of a quota instead. It's the error for exceeding max.
+	errQuota error
+
 	// unpacked returns the size and file count of the layers that this import or pull has unpacked. Containers and
 	// other pulls share the disks, so a drop in free space isn't necessarily this image's fault. The call is slow, so
 	// it's only made once the drop in free space or inodes exceeds the limit for one image. If unpacked is nil, the
@@ -65,7 +68,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 		archiveLeft: s.policy.Load().MaxImport,
 		statfs:      s.Statfs,
 		unpacked: func() snapshots.Usage {
-			return s.unpackedBy(ctx)
+			return s.unpackedBy(ctx, time.Time{})
 		},
 	}
 
@@ -97,9 +100,9 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 //     get that far.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
-// unpackedBy returns the total size and file count of the layers unpacked under ctx's lease. If it can't tell, it
-// returns a result that exceeds every limit.
-func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
+// unpackedBy returns the total size and file count of the layers unpacked under ctx's lease, except those from before
+// since. If it can't tell, it returns a result that exceeds every limit.
+func (s *Store) unpackedBy(ctx context.Context, since time.Time) snapshots.Usage {
 	unknown := snapshots.Usage{Size: math.MaxInt64, Inodes: math.MaxInt64}
 	lease, hasLease := leases.FromContext(ctx)
 	if !hasLease {
@@ -118,7 +121,7 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 			continue
 		}
 
-		usage, err := service.Usage(ctx, resource.ID)
+		usage, err := usageSince(ctx, service, resource.ID, since)
 		if connection.IsNotFound(err) {
 			continue // the layer was committed under another name
 		}
@@ -128,6 +131,17 @@ func (s *Store) unpackedBy(ctx context.Context) snapshots.Usage {
 		sum.Add(usage)
 	}
 	return sum
+}
+
+// usageSince returns a snapshot's size, or zero if the snapshot was created before since.
+func usageSince(
+	ctx context.Context, service snapshots.Snapshotter, key string, since time.Time,
+) (snapshots.Usage, error) {
+	info, err := service.Stat(ctx, key)
+	if err != nil || info.Created.Before(since) {
+		return snapshots.Usage{}, err
+	}
+	return service.Usage(ctx, key)
 }
 
 // imageRoots returns the directories in which containerd stores content and snapshots.
@@ -253,6 +267,9 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 }
 
 func (m *diskSpace) newLimitError(what string) error {
+	if m.errQuota != nil {
+		return m.errQuota
+	}
 	return fmt.Errorf("%w: %s exceeds the import size limit (%s)", runtime.ErrInvalid, what, words.Bytes(m.max))
 }
 

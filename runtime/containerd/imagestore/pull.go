@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
@@ -139,13 +138,10 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 
 	// A workspace's private image, copied from another node, counts toward that workspace's limits on this node too.
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
-		size, err := p.spaceOf(ctx, image)
-		if err != nil {
+		if err := p.labelSizes(ctx, image); err != nil {
 			return runtime.Image{}, err
 		}
-
-		image.Labels[labelSpace] = strconv.FormatInt(size, 10)
-		if err := p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, size); err != nil {
+		if err := p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}); err != nil {
 			return runtime.Image{}, err
 		}
 	}

@@ -2,9 +2,10 @@ package imagestore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strconv"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/snapshots"
@@ -126,25 +127,36 @@ func (s *Store) unpackForWorkspace(
 	defer releaseSlot()
 
 	// Old versions that are still in use stay on the node, so they count along with the new images.
-	kept, keptBytes, err := s.findNeededOldVersions(ctx, found, needed)
+	kept, err := s.findNeededOldVersions(ctx, found, needed)
 	if err != nil {
 		return nil, err
 	}
 
-	limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept), needed)
+	checkLimit := func() (Limit, error) {
+		limit, err := s.importLimit(ctx, scope, slices.Concat(found, kept), needed)
+		if len(kept) > 0 {
+			limit.Err = blamePreviousVersion(limit.Err)
+			err = blamePreviousVersion(err)
+		}
+		return limit, err
+	}
+	limit, err := checkLimit()
 	if err != nil {
 		return nil, err
-	}
-	if len(kept) > 0 {
-		limit.Err = message.Errorf("%w", limit.Err).
-			Advise("The image's previous version counts toward the limit while jobs or instances still use it")
 	}
 
 	space, err := s.newWorkspaceDiskSpace(ctx)
 	if err != nil {
 		return nil, err
 	}
-	space.max = min(space.max, limit.Bytes)
+	if limit.Bytes < space.max {
+		space.max = limit.Bytes
+		space.errQuota = limit.Err
+	}
+
+	// The lease also holds the layers that were already unpacked, which take no more space.
+	start := time.Now()
+	space.unpacked = func() snapshots.Usage { return s.unpackedBy(ctx, start) }
 
 	watched, stop := s.watchUnpacking(ctx, space)
 	defer stop()
@@ -153,31 +165,25 @@ func (s *Store) unpackForWorkspace(
 	if err != nil {
 		return nil, limitOrError(ctx, watched, err)
 	}
+	if err := space.check(0); err != nil { // unpacking can be faster than the periodic checks
+		return nil, err
+	}
 
-	// Now that the images are unpacked, record their real sizes and check the total against the limit.
-	total := keptBytes
+	// Now that the images are unpacked, record their real sizes and check the limit again.
 	for i, image := range found {
-		size, err := s.spaceOf(ctx, image)
-		if err != nil {
+		if image.Labels == nil {
+			found[i].Labels = map[string]string{}
+		}
+		if err := s.labelSizes(ctx, found[i]); err != nil {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
-
-		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(size, 10)}
-		if image.Labels[labelPublisher] != "" {
-			// PublishImage sets this label when it gives a member's own image a second name. The image's space is
-			// already counted under its first name.
-			found[i].Labels[labelPublisher] = scope
-			size = 0
-		}
-
-		total += size
-		if total > limit.Bytes {
-			return nil, limit.Err
-		}
+	}
+	if _, err := checkLimit(); err != nil {
+		return nil, err
 	}
 
 	workspace, _ := oci.SplitScope(scope)
-	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept), total); err != nil {
+	if err := s.makeWorkspaceSpace(ctx, workspace, slices.Concat(found, kept)); err != nil {
 		return nil, err
 	}
 	if err := s.nameImages(ctx, found); err != nil {
@@ -186,21 +192,28 @@ func (s *Store) unpackForWorkspace(
 	return result, nil
 }
 
+// blamePreviousVersion adds advice to err if it's about an exceeded limit, and otherwise returns it unchanged.
+func blamePreviousVersion(err error) error {
+	if !errors.Is(err, runtime.ErrNoSpace) {
+		return err
+	}
+	return message.Errorf("%w", err).
+		Advise("The image's previous version counts toward the limit while jobs or instances still use it")
+}
+
 // findNeededOldVersions returns the stored images that will lose their names to the images in found, but must stay
-// because their digests are in needed. total is their combined size in bytes.
+// because their digests are in needed.
 func (s *Store) findNeededOldVersions(
 	ctx context.Context, found []images.Image, needed []string,
-) (kept []images.Image, total int64, err error) {
+) (kept []images.Image, err error) {
 	for _, image := range found {
 		replaced, err := s.findReplaced(ctx, image) // has no name if nothing is replaced
 		if err != nil {
-			return nil, 0, s.client.WrapError(err, "look up image %s", image.Name)
+			return nil, s.client.WrapError(err, "look up image %s", image.Name)
 		}
 		if replaced.Name != "" && slices.Contains(needed, replaced.Target.Digest.String()) {
-			size, _ := strconv.ParseInt(replaced.Labels[labelSpace], 10, 64) // a missing label counts as 0
 			kept = append(kept, replaced)
-			total += size
 		}
 	}
-	return kept, total, nil
+	return kept, nil
 }

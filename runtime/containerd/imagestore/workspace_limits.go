@@ -23,6 +23,7 @@ import (
 // An image counts toward a scope, which is either a workspace or one of its members.
 //
 // Throughout this file, added holds the incoming images, and stored holds the existing ones that they don't replace.
+// An incoming image's size counts as soon as it has been measured (see labelSizes).
 
 // Image counts are limited to keep a node's image list short.
 const (
@@ -34,7 +35,7 @@ const (
 // errManyImages reports that the node has reached its image count limit across all workspaces.
 var errManyImages = errors.New("node limit for workspace images reached")
 
-// importLimit returns the space left for an import into a scope: the workspace's or the member's, whichever is less.
+// importLimit returns the space that a scope has left with added: the workspace's or the member's, whichever is less.
 // It fails if a limit is already reached. needed lists the digests of the images that the scope still uses.
 func (s *Store) importLimit(ctx context.Context, scope string, added []images.Image, needed []string) (Limit, error) {
 	stored, err := s.listUnreplaced(ctx, added)
@@ -70,7 +71,7 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 // memberLimit returns what's left of a member's quota. It fails if the quota is used up, or if the member would have
 // too many images.
 func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit, error) {
-	count, used := sumImages(stored, func(i images.Image) bool { return chargedScope(i) == scope })
+	count, used := sumImages(stored, added, func(i images.Image) bool { return chargedScope(i) == scope })
 	const advice = "Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one"
 	errFull := message.Errorf("%w: per-member limit reached (%s per node, set by images.member_gib)",
 		runtime.ErrNoSpace, words.Bytes(quota)).Advise(advice)
@@ -88,7 +89,7 @@ func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit
 // workspaceLimit is like memberLimit for a workspace. It also checks the image count across all workspaces.
 func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (Limit, error) {
 	quota := s.policy.Load().MaxWorkspaceBytes
-	count, used := sumImages(stored, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == workspace })
+	count, used := sumImages(stored, added, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == workspace })
 	errFull := message.Errorf("%w: workspace image storage limit reached (%s per node, set by images.workspace_gib)",
 		runtime.ErrNoSpace, words.Bytes(quota)).Advise("To remove an image: `berth image rm IMAGE`")
 
@@ -109,20 +110,20 @@ func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (
 	return Limit{Bytes: quota - used, Err: errFull}, nil
 }
 
-// sumImages returns the number and charged size of the matching images.
-func sumImages(stored []images.Image, matches func(images.Image) bool) (count int, bytes int64) {
+// sumImages returns the number of stored images that match, and their size together with added.
+func sumImages(stored, added []images.Image, matches func(images.Image) bool) (count int, bytes int64) {
+	var matching []images.Image
 	for _, image := range stored {
 		if matches(image) {
-			count++
-			bytes += chargedSpace(image, stored)
+			matching = append(matching, image)
 		}
 	}
-	return count, bytes
+	return len(matching), chargedBytes(slices.Concat(matching, added))
 }
 
-// makeWorkspaceSpace evicts unused pulled images, oldest first, until added fits. need is the size of added in bytes.
+// makeWorkspaceSpace evicts unused pulled images, oldest first, until added fits.
 // Other workspaces' images are evicted only if the limit on the number of images across all workspaces is exceeded.
-func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added []images.Image, need int64) error {
+func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added []images.Image) error {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
 		return err
@@ -133,7 +134,7 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 	slices.SortFunc(pulled, func(a, b images.Image) int { return a.UpdatedAt.Compare(b.UpdatedAt) })
 
 	for {
-		err := s.checkWorkspaceSpace(ctx, workspace, added, need)
+		err := s.checkWorkspaceSpace(ctx, workspace, added)
 		if !errors.Is(err, runtime.ErrNoSpace) {
 			return err
 		}
@@ -156,20 +157,14 @@ func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added 
 }
 
 // checkWorkspaceSpace returns runtime.ErrNoSpace unless added fits alongside both imported and pulled images.
-func (s *Store) checkWorkspaceSpace(ctx context.Context, workspace string, added []images.Image, need int64) error {
+func (s *Store) checkWorkspaceSpace(ctx context.Context, workspace string, added []images.Image) error {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {
 		return err
 	}
 
-	limit, err := s.workspaceLimit(workspace, stored, added)
-	if err != nil {
-		return err
-	}
-	if need > limit.Bytes {
-		return limit.Err
-	}
-	return nil
+	_, err = s.workspaceLimit(workspace, stored, added)
+	return err
 }
 
 // listUnreplaced returns the images of all workspaces, except those that added replaces.
