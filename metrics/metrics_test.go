@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/opencontainers/go-digest"
 
 	"berth/gpu"
 	"berth/gpu/gputest"
@@ -100,6 +101,31 @@ func workerLines(t *testing.T, w *world) (lines string) {
 		}
 	}
 	return lines
+}
+
+func TestSharedLayersCountOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.node("node-1", "T4")
+
+		shared := model.ImageBlob{Digest: digest.FromString("shared").String(), Bytes: 3000}
+		var images []model.NodeImage
+		var names []state.NamedImage
+		for _, reference := range []string{"docker.io/library/env:1", "docker.io/library/env:2"} {
+			own := model.ImageBlob{Digest: digest.FromString(reference).String(), Bytes: 5}
+			images = append(images, model.NodeImage{Reference: reference, Digest: own.Digest, Size: 3005})
+			names = append(names,
+				state.NamedImage{Reference: reference, Digest: own.Digest, Blobs: []model.ImageBlob{own, shared}})
+		}
+		w.report("node-1", model.Report{Images: &images})
+		w.applyAsAdmin(&state.SetImageNames{Images: names})
+
+		m := metrics.New(config(w, "node-1", &reader{Fake: gputest.New("Tesla T4", 1)}))
+		const want = `berth_images_bytes{node="node-1"} 3010` + "\n"
+		if !strings.Contains(scrape(t, m), want) {
+			t.Errorf("the scrape lacks %s", want)
+		}
+	})
 }
 
 // TestScrape compares berth's own metrics with a golden scrape.

@@ -81,19 +81,35 @@ func sendNode(ch chan<- prometheus.Metric, view state.View, n *model.Node) {
 	nodeStorageAllocatable.send(ch, mibToBytes(facts.StorageMiB), n.ID)
 	nodeStorageAllocated.send(ch, mibToBytes(used.StorageMiB), n.ID)
 
-	// Several names can refer to the same image, so count each digest once.
-	sizeByDigest := map[string]int64{}
+	count, bytes := sumImages(view, n)
+	imageCount.send(ch, float64(count), n.ID)
+	imageBytes.send(ch, float64(bytes), n.ID)
+}
+
+// sumImages returns the number and compressed size of a node's images. An image counts once however many names it has,
+// and so does a layer that saved or imported images share. The cluster doesn't know the layers of other images.
+func sumImages(view state.View, n *model.Node) (count int, bytes int64) {
+	digests := map[string]bool{}
+	sizes := map[string]int64{} // keyed by the digest of a blob, or of a whole image
 	for _, image := range n.Images {
-		sizeByDigest[image.Digest] = image.Size
+		if digests[image.Digest] {
+			continue
+		}
+		digests[image.Digest] = true
+
+		blobs := view.ImageBlobs(image.Digest)
+		if len(blobs) == 0 {
+			sizes[image.Digest] = image.Size
+		}
+		for _, blob := range blobs {
+			sizes[blob.Digest] = blob.Bytes
+		}
 	}
 
-	var totalSize int64
-	for _, size := range sizeByDigest {
-		totalSize += size
+	for _, size := range sizes {
+		bytes += size
 	}
-
-	imageCount.send(ch, float64(len(sizeByDigest)), n.ID)
-	imageBytes.send(ch, float64(totalSize), n.ID)
+	return len(digests), bytes
 }
 
 func sendVolumes(ch chan<- prometheus.Metric, view state.View, node string) {

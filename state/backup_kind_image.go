@@ -171,6 +171,15 @@ func IsImageBackedUp(in memdb.Reader, name *model.ImageName) bool {
 	return len(name.Blobs) > 0
 }
 
+// ImageBlobs returns the blobs of the saved or imported image with the given digest, or nil if it has no name.
+func (v View) ImageBlobs(digest string) []model.ImageBlob {
+	name := memdb.First(imageNames.Scan(v, "digest", digest))
+	if name == nil {
+		return nil
+	}
+	return name.Blobs
+}
+
 // FindBackedUpImage returns a fully backed-up image with the given digest that owner can use, or nil.
 func (v View) FindBackedUpImage(owner oci.Scope, digest string) *model.ImageName {
 	return memdb.First(memdb.Filter(imageNames.Scan(v, "digest", digest), func(name *model.ImageName) bool {
