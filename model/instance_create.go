@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/message"
 	"berth/model/setupcache"
 )
 
@@ -54,6 +55,8 @@ type InstancePlan struct {
 
 	SetupKey     string                   `json:"setup_key,omitempty" doc:"for a setup job: checksum of its settings"`
 	CachedSetups []setupcache.CachedSetup `json:"cached_setups,omitempty" doc:"for a setup job: images of earlier setups with the same settings, newest first"`
+	SetupRefusal message.Text             `json:"setup_refusal,omitzero" doc:"for a setup job: why its node can't save any image"`
+	SetupWarning message.Text             `json:"setup_warning,omitzero" doc:"for a setup job: why its node may not be able to save a large image"`
 }
 
 // Render applies the request's options on top of the template's, and substitutes values for the template's variables.

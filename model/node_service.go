@@ -21,6 +21,8 @@ type NodeService interface {
 	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
 	// SaveImage saves a container's root filesystem as an image.
 	SaveImage(ctx context.Context, instruction SaveInstruction) (SavedImage, error)
+	// SpaceForSave returns the space that SaveImage would have. If there is none, the error satisfies IsOutOfImageSpace.
+	SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci.Space, error)
 	// PublishImage shares a member's image by giving it a second name, scoped to the workspace or to another member.
 	// needed is as in ImportImage.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)

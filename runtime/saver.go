@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"berth/internal/secretscan"
+	"berth/model/oci"
 )
 
 // Saver creates images for the members of a workspace, which is a team's space. It is part of Runtime. An image's name
@@ -22,6 +23,10 @@ type Saver interface {
 	//   - ErrInvalid: the container has no disk or uses a different image, or its files can't be read
 	//   - ErrNoSpace: the image would fill the disk or exceed an image limit
 	Save(ctx context.Context, spec SaveSpec) (Saved, error)
+
+	// SpaceForSave returns the space that Save would have once the request's evictable images are removed. It changes
+	// nothing. It returns ErrNoSpace if even an empty image couldn't be saved.
+	SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci.Space, error)
 
 	// PublishImage shares a member's image by giving it a second name. If the new name is scoped to the workspace, the
 	// image still counts toward the member's limits. If it's scoped to another member, the image counts toward that

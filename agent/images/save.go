@@ -114,6 +114,15 @@ func (r *recentSaves) get(name string) model.SavedImage {
 // saveReportTimeout limits the wait for the cluster to record a saved image.
 const saveReportTimeout = time.Minute
 
+// SpaceForSave returns the space that SaveContainer would have.
+func (s *Service) SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci.Space, error) {
+	space, err := s.store.cfg.Runtime.SpaceForSave(ctx, request)
+	if err != nil {
+		return oci.Space{}, s.saveError(request.Name, err)
+	}
+	return space, nil
+}
+
 // PublishImage shares a workspace member's image by giving it a second name, and returns once the cluster has recorded
 // it. needed lists the digests of images that must be kept even if they lose their name.
 func (s *Service) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {

@@ -54,7 +54,7 @@ func CreateInstance(
 	images.PlanSetup(v, cmd, req.Incremental)
 
 	if req.DryRun {
-		return planInstance(v, cmd, req.Replaces)
+		return planInstance(ctx, v, cmd, req.Replaces)
 	}
 	return proposeInstance(ctx, v, cmd)
 }

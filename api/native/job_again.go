@@ -76,7 +76,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	}
 
 	if in.Body.DryRun {
-		return planInstance(v, cmd, "" /* replaced */)
+		return planInstance(ctx, v, cmd, "" /* replaced */)
 	}
 	return proposeInstance(ctx, v, cmd)
 }

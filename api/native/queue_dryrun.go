@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"berth/api"
@@ -43,7 +44,9 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 
 // planInstance returns the instance that a command would create, along with its Plan. replaced is the ID of the
 // instance that it would replace, if any.
-func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*model.Instance, error) {
+func planInstance(
+	ctx context.Context, v *api.View, cmd *state.CreateInstance, replaced string,
+) (*model.Instance, error) {
 	if err := tryCreation(v, *cmd, replaced); err != nil {
 		return nil, err
 	}
@@ -96,6 +99,7 @@ func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*mod
 	if inst.IsSetup() {
 		inst.Plan.SetupKey = cmd.Setup.ScopedKey()
 		inst.Plan.CachedSetups = images.CachedSetups(v, w.ID, &cmd.Setup)
+		images.CheckSetupSpace(ctx, v, inst)
 	}
 
 	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)

@@ -43,6 +43,10 @@ func (a *agent) SaveImage(ctx context.Context, instruction model.SaveInstruction
 	return image, err
 }
 
+func (a *agent) SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci.Space, error) {
+	return ask[oci.Space](ctx, a, pathSaveSpace, request)
+}
+
 func (a *agent) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
 	return ask[model.NodeImage](ctx, a, pathPublish, publishRequest{reference, name, needed})
 }

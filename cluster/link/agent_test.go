@@ -300,6 +300,10 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	}
 	_, err = agent.PullImage(t.Context(), model.ImageSource{Reference: "busybox"}, nil)
 	checkIntact(t, err)
+	space, err := agent.SpaceForSave(t.Context(), oci.SpaceRequest{Evictable: []string{"a", "b"}})
+	if err != nil || space.DiskBytes != 2 {
+		t.Errorf("SpaceForSave: %+v, %v", space, err)
+	}
 	if digest, err := agent.ResolveImage(t.Context(), source); err != nil || digest != "p" {
 		t.Errorf("resolved %q, %v", digest, err)
 	}

@@ -12,6 +12,7 @@ import (
 const (
 	pathImport      = "/agent/import"
 	pathSave        = "/agent/save-image"
+	pathSaveSpace   = "/agent/save-space"
 	pathPublish     = "/agent/publish-image"
 	pathFindSecrets = "/agent/find-secrets"
 	pathPull        = "/agent/pull"

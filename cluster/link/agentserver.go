@@ -122,6 +122,10 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 		return agent.SaveImage(ctx, in.Instruction)
 	}))
 
+	mux.Handle(pathSaveSpace, Handle(func(ctx context.Context, in oci.SpaceRequest) (oci.Space, error) {
+		return agent.SpaceForSave(ctx, in)
+	}))
+
 	mux.Handle(pathFindSecrets, Handle(func(ctx context.Context, in model.SecretSearch) ([]secretscan.Finding, error) {
 		return agent.FindSecrets(ctx, in)
 	}))

@@ -129,6 +129,10 @@ func (a *fakeAgent) SaveImage(_ context.Context, instruction model.SaveInstructi
 	return model.SavedImage{Image: model.NodeImage{Reference: instruction.Name}, Logins: []string{instruction.Base.Login.Password.Reveal()}}, nil
 }
 
+func (a *fakeAgent) SpaceForSave(_ context.Context, request oci.SpaceRequest) (oci.Space, error) {
+	return oci.Space{DiskBytes: int64(len(request.Evictable))}, nil
+}
+
 func (a *fakeAgent) PublishImage(_ context.Context, _, name string, _ ...string) (model.NodeImage, error) {
 	return model.NodeImage{Reference: name}, nil
 }

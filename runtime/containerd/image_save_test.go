@@ -350,3 +350,42 @@ func TestSharedLayersCountOnce(t *testing.T) {
 		t.Errorf("a second large layer: %v", err)
 	}
 }
+
+func TestSpaceForSave(t *testing.T) {
+	f := newSaveFixture(t, 30)
+	f.importDemo(ociarchive.Options{})
+	f.startOnDisk("space", demoImage)
+	f.shell("space", "truncate -s 10M /large")
+	if _, err := f.Save(t.Context(), runtime.SaveSpec{Container: "space", Base: demoImage, Name: savedName}); err != nil {
+		t.Fatal(err)
+	}
+
+	// A tenth of the disk, 100 GiB, has to stay free.
+	const keepFreeMiB = 100 << 10
+	spaceWith := func(spareMiB int64, evictable ...string) (oci.Space, error) {
+		f.Statfs = func(_ string, stat *unix.Statfs_t) error {
+			*stat = unix.Statfs_t{Bsize: mib, Blocks: 10 * keepFreeMiB, Bavail: uint64(keepFreeMiB + spareMiB)}
+			return nil
+		}
+		return f.SpaceForSave(t.Context(), oci.SpaceRequest{Name: anna.StoredName("next:1"), Evictable: evictable})
+	}
+
+	if space, err := spaceWith(7); err != nil || space.DiskBytes != 7*mib || space.QuotaBytes > 20*mib {
+		t.Errorf("without evictions: %+v, %v", space, err)
+	}
+	if _, err := spaceWith(-1); !errors.Is(err, runtime.ErrNoSpace) {
+		t.Errorf("on a full disk: %v", err)
+	}
+	if space, err := spaceWith(-1, savedName); err != nil || space.DiskBytes < 9*mib || space.QuotaBytes != 30*mib {
+		t.Errorf("with an eviction: %+v, %v", space, err)
+	}
+
+	policy, err := Config{MaxWorkspaceBytes: 1 << 30, MaxMemberBytes: 10 * mib}.ImagePolicy()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.SetImagePolicy(policy)
+	if _, err := spaceWith(7); !errors.Is(err, runtime.ErrNoSpace) {
+		t.Errorf("with a full quota: %v", err)
+	}
+}

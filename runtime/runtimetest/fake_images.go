@@ -123,6 +123,11 @@ func (f *Fake) FindSecretsOnDisk(ctx context.Context, _ string, _ secretscan.Sea
 	return nil, f.enter(ctx, "FindSecretsOnDisk")
 }
 
+// SpaceForSave implements runtime.Saver. The fake always has plenty of space.
+func (f *Fake) SpaceForSave(ctx context.Context, _ oci.SpaceRequest) (oci.Space, error) {
+	return oci.Space{DiskBytes: 1 << 40, QuotaBytes: 1 << 40}, f.enter(ctx, "SpaceForSave")
+}
+
 // PublishImage implements runtime.Saver.
 func (f *Fake) PublishImage(ctx context.Context, reference, name string, _ ...string) (runtime.Image, error) {
 	if err := f.enter(ctx, "PublishImage"); err != nil {

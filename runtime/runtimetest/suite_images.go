@@ -160,6 +160,11 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		spec.Digest = saved[i].Digest
 	}
 
+	space, err := s.Runtime.SpaceForSave(t.Context(), oci.SpaceRequest{Name: private})
+	if err != nil || space.DiskBytes <= 0 || space.QuotaBytes <= 0 {
+		t.Errorf("SpaceForSave: %+v, %v", space, err)
+	}
+
 	image, err := s.Runtime.PublishImage(t.Context(), private, published)
 	if err != nil || image.Reference != published || image.Digest != saved[1].Digest {
 		t.Errorf("PublishImage: %+v, %v", image, err)

@@ -80,7 +80,7 @@ func (n *createFlags) startSetup(
 	r.WorkDir = to.WorkDir
 	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
 
-	job, err := n.createOrJoinSetup(ctx, a, cl, &r)
+	job, err := n.createOrJoinSetup(ctx, a, cl, &r, s.planned.Plan)
 	if err != nil {
 		return nil, fmt.Errorf("start setup: %w", err)
 	}
@@ -92,11 +92,16 @@ func (n *createFlags) startSetup(
 
 // createOrJoinSetup returns the setup job with r's name, which it creates unless one is in progress.
 func (n *createFlags) createOrJoinSetup(
-	ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest,
+	ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest, plan *model.InstancePlan,
 ) (*model.Instance, error) {
 	job, err := n.joinSetup(ctx, a, cl, r.Name)
 	if job != nil || err != nil {
 		return job, err
+	}
+
+	// Only a new job needs more space. One that's in progress may itself be what has taken it.
+	if err := checkSetupSpace(a, plan); err != nil {
+		return nil, err
 	}
 
 	job, createErr := cl.Instances.Create(ctx, r)

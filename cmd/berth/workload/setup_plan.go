@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 
 	"berth/api/client"
+	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/model"
 )
 
@@ -55,6 +57,19 @@ func defaultSetupStorage(freeMiB int64, instanceMiB *int64) int64 {
 		mib = max(mib, min(*instanceMiB, freeMiB))
 	}
 	return max(mib, minSetupStorageMiB)
+}
+
+// checkSetupSpace fails if the node can't save a setup's image, and warns if it may not be able to.
+func checkSetupSpace(a *cli.App, plan *model.InstancePlan) error {
+	if plan.SetupRefusal.Message != "" {
+		return &message.Error{Text: plan.SetupRefusal}
+	}
+	if plan.SetupWarning.Message != "" {
+		for _, line := range plan.SetupWarning.Prefix("Warning: ").Lines() {
+			a.PrintNote("%s", line)
+		}
+	}
+	return nil
 }
 
 // planUnnamed does a dry run of r under a name that can't be taken.

@@ -49,6 +49,11 @@ func (h *Host) FindSecrets(context.Context, model.SecretSearch) ([]secretscan.Fi
 	return nil, nil
 }
 
+// SpaceForSave implements [model.NodeService], and always fails.
+func (h *Host) SpaceForSave(context.Context, oci.SpaceRequest) (oci.Space, error) {
+	return oci.Space{}, errNoDisk
+}
+
 // PublishImage implements [model.NodeService], and always fails.
 func (h *Host) PublishImage(context.Context, string, string, ...string) (model.NodeImage, error) {
 	return model.NodeImage{}, errNoDisk

@@ -58,6 +58,15 @@ type disk struct {
 // newDiskSpace returns the limits for an import or pull that starts now. ctx must carry the containerd lease under
 // which the layers will be unpacked. It fails if a disk is already too full.
 func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
+	space, err := s.measureDisks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return space, space.check(0)
+}
+
+// measureDisks is like newDiskSpace, but accepts a disk that's too full.
+func (s *Store) measureDisks(ctx context.Context) (*diskSpace, error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
 		return nil, err
@@ -89,7 +98,7 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 			keepInodes:    stat.Files / freeInodesDivisor,
 		})
 	}
-	return space, space.check(0)
+	return space, nil
 }
 
 // keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two
@@ -215,7 +224,7 @@ func (m *diskSpace) reserve(size int64) error {
 }
 
 // check returns an error if a disk doesn't have space for the incoming bytes, or if the unpacked layers exceed a limit.
-// Pass 0 to check only the current usage.
+// Pass 0 to check only the current usage, or a negative number for bytes that are about to be freed.
 func (m *diskSpace) check(incoming int64) error {
 	for _, disk := range m.disks {
 		var stat unix.Statfs_t

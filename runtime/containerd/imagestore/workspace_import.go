@@ -102,7 +102,16 @@ func (s *Store) importForWorkspace(
 
 // newWorkspaceDiskSpace is like newDiskSpace, but keeps more of each disk free.
 func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
-	space, err := s.newDiskSpace(ctx)
+	space, err := s.measureWorkspaceDisks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return space, space.check(0)
+}
+
+// measureWorkspaceDisks is like newWorkspaceDiskSpace, but accepts a disk that's too full.
+func (s *Store) measureWorkspaceDisks(ctx context.Context) (*diskSpace, error) {
+	space, err := s.measureDisks(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +121,7 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 		disk.keepFree = max(disk.keepFree, disk.size/workspaceFreeDivisor)
 		disk.keepInodes = max(disk.keepInodes, disk.allInodes/workspaceFreeDivisor)
 	}
-	return space, space.check(0)
+	return space, nil
 }
 
 // unpackForWorkspace unpacks and names images whose blobs are already stored. Only one import does this at a time, so

@@ -42,6 +42,11 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 	if err != nil {
 		return Limit{}, err
 	}
+	return s.scopeLimit(scope, stored, added, needed)
+}
+
+// scopeLimit is importLimit for the given stored images. It overwrites stored.
+func (s *Store) scopeLimit(scope string, stored, added []images.Image, needed []string) (Limit, error) {
 	imported := slices.DeleteFunc(stored, isPulled)
 
 	workspace, member := oci.SplitScope(scope)

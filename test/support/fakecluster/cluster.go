@@ -20,6 +20,7 @@ import (
 	"berth/internal/message"
 	"berth/internal/secretscan"
 	"berth/model"
+	"berth/model/oci"
 	"berth/scheduler"
 	"berth/state"
 	"berth/state/statetest"
@@ -331,6 +332,18 @@ func (c *cluster) SaveImage(_ context.Context, instruction model.SaveInstruction
 
 	images := append(c.images(instruction.Name), saved.Image)
 	return saved, c.report(model.Report{Images: &images})
+}
+
+// SpaceForSave reports plenty of space, unless the name contains "tight" or "full".
+func (c *cluster) SpaceForSave(_ context.Context, request oci.SpaceRequest) (oci.Space, error) {
+	_, name := oci.CutScope(request.Name)
+	switch {
+	case strings.Contains(name, "full"):
+		return oci.Space{}, model.NewImageSpaceError("host1", name, "per-member limit reached")
+	case strings.Contains(name, "tight"):
+		return oci.Space{DiskBytes: 1 << 30, QuotaBytes: 1 << 40}, nil
+	}
+	return oci.Space{DiskBytes: 1 << 40, QuotaBytes: 1 << 40}, nil
 }
 
 // FindSecrets reports one secret in any image whose name contains "notes".
