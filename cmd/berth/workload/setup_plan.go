@@ -15,9 +15,10 @@ const (
 	minSetupStorageMiB = 1 << 10
 	maxSetupStorageMiB = 50 << 10
 
-	// setupCopies is how many times a node holds a setup's files during the save: on the job's volume, as a compressed
-	// layer, and unpacked.
-	setupCopies = 3
+	// setupCopies is how many times a node needs the space that a setup has written. The image, compressed and unpacked,
+	// is about as large as the volume at its fullest: 9 GiB each for PyTorch. The unused part of the volume is released
+	// before the save.
+	setupCopies = 2
 )
 
 // planSetup does a dry run of a setup's job. Unless r sets the storage, planSetup chooses it and stores it in r.

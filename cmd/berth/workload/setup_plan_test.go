@@ -10,7 +10,7 @@ func TestDefaultSetupStorage(t *testing.T) {
 		want     int64
 	}{
 		"large node":                {900 * gib, nil, 50 * gib},
-		"small node":                {30 * gib, nil, 10 * gib},
+		"small node":                {20 * gib, nil, 10 * gib}, // just enough for PyTorch
 		"full node":                 {0, nil, gib},
 		"small instance":            {900 * gib, new(int64(gib)), 50 * gib},
 		"large instance":            {900 * gib, new(int64(80 * gib)), 80 * gib},
