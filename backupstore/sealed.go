@@ -51,17 +51,27 @@ func newSealedDir(store model.ObjectStore, keys Keys, dir string) *sealedDir {
 		prefix:  dir + "/",
 		names:   keys.DeriveKeys(namesPurpose + dir),
 		objects: keys.DeriveKeys(objectsPurpose + dir),
-		encoder: must(zstd.NewWriter(nil,
-			zstd.WithEncoderLevel(zstd.SpeedFastest),
-			zstd.WithEncoderConcurrency(parallelCoders),
-			zstd.WithWindowSize(chunks.Size),
-			zstd.WithEncoderCRC(false),
-		)),
+		encoder: newEncoder(),
 		decoder: must(zstd.NewReader(nil,
 			zstd.WithDecoderConcurrency(parallelCoders),
 			zstd.WithDecoderMaxMemory(chunks.Size),
 		)),
 	}
+}
+
+func newEncoder() *zstd.Encoder {
+	return must(zstd.NewWriter(nil,
+		zstd.WithEncoderLevel(zstd.SpeedFastest),
+		zstd.WithEncoderConcurrency(parallelCoders),
+		zstd.WithWindowSize(chunks.Size),
+		zstd.WithEncoderCRC(false),
+	))
+}
+
+// CompressionRatio returns the size of a chunk in a store, as a fraction of its original size.
+func CompressionRatio(chunk []byte) float64 {
+	packed := newEncoder().EncodeAll(chunk, nil)
+	return float64(len(packed)) / float64(max(1, len(chunk)))
 }
 
 // must panics if err isn't nil. It's for calls that can only fail because of a programming error.

@@ -33,8 +33,9 @@ type lab struct {
 	complete map[string]bool
 	received int // chunks
 
-	blob      []byte // the content of every image blob
-	blobReads int    // parts that nodes have sent
+	blobs          map[string][]byte // the content of image blobs, by digest
+	blobReads      int               // parts that nodes have sent
+	laterBlobReads int               // those that weren't a blob's first
 }
 
 // fault is called at each step of a node. stream is nil except for the steps of a sender.

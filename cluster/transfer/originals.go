@@ -27,7 +27,8 @@ type original struct {
 	metrics *jobmetrics.Summary // set only for logs
 	send    func(io.Writer) error
 
-	// storedMiB is the space that the data will take up in a store, rounded down, or 0 if that's not known in advance.
+	// storedMiB is the space that the data will take up in a store, rounded down. It may be a low estimate, and is
+	// 0 if there is none.
 	storedMiB int64
 }
 
@@ -140,8 +141,15 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	}
 	if imagearchive.IsCompressed(head) {
 		data.storedMiB = mib
+		return data, nil
 	}
-	return data, nil
+
+	fitsUncompressed := mib <= state.SpaceForBackup(a.view, a.backup, a.to)
+	if fitsUncompressed || blob.Bytes < minSampledBytes {
+		return data, nil
+	}
+	data.storedMiB, err = estimateStoredMiB(blob.Bytes, read)
+	return data, err
 }
 
 // blobPartReader reads an image blob, part by part, from the nodes that have its image.

@@ -16,12 +16,17 @@ import (
 
 const gzipMagic = "\x1f\x8b"
 
-func (n fakeNode) ReadBlob(_ context.Context, _ oci.Blob, offset int64) (oci.BlobPart, error) {
+func (n fakeNode) ReadBlob(_ context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
+	time.Sleep(100 * time.Millisecond) // so that backups overlap
+
 	n.lab.mu.Lock()
 	defer n.lab.mu.Unlock()
 
 	n.lab.blobReads++
-	rest := n.lab.blob[offset:]
+	if offset > 0 {
+		n.lab.laterBlobReads++
+	}
+	rest := n.lab.blobs[blob.Digest][offset:]
 	return oci.BlobPart{Data: rest[:min(len(rest), 1<<20)]}, nil
 }
 
@@ -33,20 +38,31 @@ func (l *lab) setStorage(node string, mib int64) {
 }
 
 // addImage puts an image on node a that consists of one blob, and returns the blob's subject.
-func (l *lab) addImage(blob []byte) model.Subject {
+func (l *lab) addImage(blob []byte) model.Subject { return l.addLayers(blob)[0] }
+
+// addLayers is like addImage for an image with several blobs.
+func (l *lab) addLayers(layers ...[]byte) (subjects []model.Subject) {
+	var blobs []model.ImageBlob
+	contents := map[string][]byte{}
+	for _, layer := range layers {
+		sum := digest.FromBytes(layer).String()
+		blobs = append(blobs, model.ImageBlob{Digest: sum, Bytes: int64(len(layer))})
+		contents[sum] = layer
+	}
+
 	l.mu.Lock()
-	l.blob = blob
+	l.blobs = contents
 	l.mu.Unlock()
 
 	const reference = "docker.io/library/env:latest"
-	sum := digest.FromBytes(blob).String()
+	sum := blobs[0].Digest
 	l.report("a", model.Report{Images: &[]model.NodeImage{{Reference: reference, Digest: sum}}})
-	l.apply(&state.SetImageNames{Images: []state.NamedImage{{
-		Reference: reference,
-		Digest:    sum,
-		Blobs:     []model.ImageBlob{{Digest: sum, Bytes: int64(len(blob))}},
-	}}})
-	return state.BlobOf(l.View().ImageName(reference), sum)
+	l.apply(&state.SetImageNames{Images: []state.NamedImage{{Reference: reference, Digest: sum, Blobs: blobs}}})
+
+	for _, blob := range blobs {
+		subjects = append(subjects, state.BlobOf(l.View().ImageName(reference), blob.Digest))
+	}
+	return subjects
 }
 
 // compressedBlob returns data that looks like a compressed layer.
@@ -110,6 +126,67 @@ func TestCopySizeIsCheckedBeforeSending(t *testing.T) {
 		failure := state.BackupFailure(l.View(), subject)
 		if failure == nil || !strings.Contains(failure.Message, "but 8 MiB is needed") {
 			l.Errorf("the failure is %+v", failure)
+		}
+	})
+}
+
+func TestPlainLayerIsSampledBeforeSending(t *testing.T) {
+	const layerMiB = 80
+	for name, test := range map[string]struct {
+		randomMiB int // the rest is zeros
+		fits      bool
+	}{
+		"fits once it's packed": {25, true},
+		"too big":               {75, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLab(t, noFault, func(l *lab) {
+				l.setStorage("b", 400) // 30 MiB for images
+				l.setStorage("c", 400)
+				layer := make([]byte, layerMiB<<20)
+				rand.Read(layer[(layerMiB-test.randomMiB)<<20:])
+				subject := l.addImage(layer)
+				time.Sleep(2 * maxScanPause)
+				l.stopDrivers()
+
+				failure := state.BackupFailure(l.View(), subject)
+				if test.fits {
+					if failure != nil || state.BackupToRead(l.View(), subject) == nil {
+						l.Errorf("there is no backup: %+v", failure)
+					}
+					return
+				}
+
+				if failure == nil || !strings.Contains(failure.Message, "is needed") {
+					l.Fatalf("the failure is %+v", failure)
+				}
+				if l.blobReads > (1+layerSamples)*failure.Count {
+					l.Errorf("%d parts were read in %d attempts", l.blobReads, failure.Count)
+				}
+			})
+		})
+	}
+}
+
+func TestLayersDontCompeteForSpace(t *testing.T) {
+	runLab(t, noFault, func(l *lab) {
+		l.setStorage("b", 160) // 12 MiB for images
+		l.setStorage("c", 0)
+		subjects := l.addLayers(compressedBlob(8), compressedBlob(8))
+		time.Sleep(2 * maxScanPause)
+		l.stopDrivers()
+
+		var failures []string
+		for _, subject := range subjects {
+			if failure := state.BackupFailure(l.View(), subject); failure != nil {
+				failures = append(failures, failure.Message)
+			}
+		}
+		if len(failures) != 1 {
+			l.Fatalf("the failures are %q, want one", failures)
+		}
+		if l.laterBlobReads != 7 {
+			l.Errorf("%d parts were read besides the first of each layer, want those of one layer", l.laterBlobReads)
 		}
 	})
 }

@@ -124,7 +124,30 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 		tasks = append(tasks, t)
 	}
 
-	return slices.DeleteFunc(tasks, func(t task) bool { return waitsForTarget(view, t, now) })
+	tasks = slices.DeleteFunc(tasks, func(t task) bool { return waitsForTarget(view, t, now) })
+	return postponeCompetingLayers(view, tasks)
+}
+
+// postponeCompetingLayers returns the tasks without the backups of image layers that might not fit next to older ones
+// that are still being written. A backup's space only counts once it's complete, so otherwise all of them would be sent
+// in full, and the last ones rejected. When a postponed backup starts, it knows how much space is left.
+func postponeCompetingLayers(view state.View, tasks []task) (ready []task) {
+	slices.SortStableFunc(tasks, func(a, b task) int { return a.since.Compare(b.since) })
+
+	writingMiB := map[string]int64{} // by target
+	for _, t := range tasks {
+		// A blob below 1 MiB, such as a manifest, always fits.
+		writesLayer := t.kind == kindBackup && t.subject.Kind == model.SubjectBlob && t.dataMiB > 1
+		if writesLayer {
+			olderMiB := writingMiB[t.to]
+			writingMiB[t.to] += t.dataMiB
+			if olderMiB > 0 && writingMiB[t.to] > state.SpaceForBackup(view, t.backup, t.to) {
+				continue
+			}
+		}
+		ready = append(ready, t)
+	}
+	return ready
 }
 
 // writeTask returns the task that writes an open (unfinished) backup. It returns false if there's nothing to read from
