@@ -2,8 +2,9 @@ package gpu
 
 import (
 	"slices"
-	"strconv"
 	"strings"
+
+	"berth/internal/cudaversion"
 )
 
 // runtimeVariables are the environment variables that a container uses to request devices and driver components from
@@ -28,24 +29,11 @@ const NoRuntimeDevices = "NVIDIA_VISIBLE_DEVICES=void"
 // between GPUs through host memory.
 const NoDirectCopiesVariable = "NCCL_P2P_DISABLE"
 
-// DriverCUDAVariable names the environment variable that holds the newest major CUDA version that the host's driver
-// supports, such as "12". An image built for a newer version must use its own forward-compatibility libraries (see
-// cudaCompat). berth doesn't set the variable for consumer GPUs, which don't support those libraries.
-const DriverCUDAVariable = "BERTH_CUDA_MAJOR"
-
-// cudaCompat is where CUDA images keep the libraries of a newer driver. They let an image built for a newer major
-// CUDA version run on an older driver.
-const cudaCompat = "/usr/local/cuda/compat"
-
 // LibraryDirs returns the directories in a container that hold the driver's libraries, in search order.
 // valueOf looks up one of the container's environment variables.
 func LibraryDirs(valueOf func(name string) string) []string {
-	majorText, _, _ := strings.Cut(valueOf("CUDA_VERSION"), ".")
-	imageMajor, _ := strconv.Atoi(majorText) // 0 if the image has no CUDA_VERSION
-
-	driverMajor, err := strconv.Atoi(valueOf(DriverCUDAVariable))
-	if err == nil && imageMajor > driverMajor {
-		return []string{cudaCompat, DriverLibDir}
+	if cudaversion.CompatMajor(valueOf) > 0 {
+		return []string{cudaversion.CompatDir, DriverLibDir}
 	}
 	return []string{DriverLibDir}
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/internal/cudaversion"
 )
 
 // nvidiaMajor is the major number of /dev/nvidia<minor> in Linux's list of devices.
@@ -47,8 +48,11 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	// Tell the container the driver's major CUDA version, such as "12", so that an image built for a newer version
 	// uses its own forward-compatibility libraries. Consumer GPUs don't support those libraries.
 	consumerGPU := strings.HasPrefix(info.Type, "GEFORCE") || strings.HasPrefix(info.Type, "TITAN")
-	if !consumerGPU && cudaMajor != "" {
-		c.Env = map[string]string{gpu.DriverCUDAVariable: cudaMajor}
+	if cudaMajor != "" {
+		c.Env = map[string]string{cudaversion.DriverVariable: cudaMajor}
+		if consumerGPU {
+			c.Env[cudaversion.NoCompatVariable] = "1"
+		}
 	}
 
 	for _, name := range sharedNodes {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/gpu"
+	"berth/internal/cudaversion"
 	"berth/test/support/need"
 )
 
@@ -161,7 +162,7 @@ func TestContainerDevice(t *testing.T) {
 		if diff := cmp.Diff(test.want, device.Nodes); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", test.uuid, diff)
 		}
-		if device.Env[gpu.DriverCUDAVariable] != "12" {
+		if device.Env[cudaversion.DriverVariable] != "12" {
 			t.Errorf("%s: environment %v", test.uuid, device.Env)
 		}
 		targets := map[string]string{}
@@ -226,13 +227,18 @@ func TestGraphics(t *testing.T) {
 }
 
 // TestContainerDeviceWithoutNodes checks that a container gets at least the node of its device on a host
-// without device nodes. The containers of consumer GPUs don't learn the CUDA version of the driver.
+// without device nodes. Consumer GPUs get no forward-compatibility libraries.
 func TestContainerDeviceWithoutNodes(t *testing.T) {
 	s := newStub(t, "new")
 	s.control("model=NVIDIA GeForce RTX 4090")
 	d := s.open()
 	device := d.ContainerDevice(infoOf(t, inventoryOf(t, d), gpuUUID(1)))
-	if diff := cmp.Diff(gpu.ContainerDevice{Name: gpuUUID(1), Nodes: []gpu.DeviceNode{{Path: "/dev/nvidia1", Major: 195, Minor: 1}}}, device); diff != "" {
+	want := gpu.ContainerDevice{
+		Name:  gpuUUID(1),
+		Nodes: []gpu.DeviceNode{{Path: "/dev/nvidia1", Major: 195, Minor: 1}},
+		Env:   map[string]string{cudaversion.DriverVariable: "12", cudaversion.NoCompatVariable: "1"},
+	}
+	if diff := cmp.Diff(want, device); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

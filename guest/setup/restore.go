@@ -74,6 +74,8 @@ func (l layout) applyManifest(previous *manifest) error {
 		return linkErr
 	}
 
+	built.CUDA.warnIfDriverIsTooOld()
+
 	r := &restorer{
 		layout:           l,
 		recordedVersions: map[string]string{},
