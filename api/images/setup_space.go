@@ -21,13 +21,16 @@ const (
 	// again: 3 GiB compressed, and 6 GiB unpacked.
 	largeSetupBytes = 10 << 30
 
+	// largeUpdateBytes is the same for an update, which is discarded if it rewrites over a tenth of its starting image.
+	largeUpdateBytes = largeSetupBytes / 10
+
 	// spaceTimeout keeps a slow node from holding up every command that has a setup.
 	spaceTimeout = 2 * time.Second
 )
 
 // CheckSetupSpace adds a refusal or a warning to the plan of a setup job, if its node is short of space for the image.
 // It adds neither if it's unknown where the job would run, or if the node doesn't answer.
-func CheckSetupSpace(ctx context.Context, v *api.View, job *model.Instance) {
+func CheckSetupSpace(ctx context.Context, v *api.View, job *model.Instance, build *model.SetupBuild) {
 	plan := job.Plan
 	node := v.Node(plan.Placement.Node)
 	if node == nil {
@@ -37,7 +40,7 @@ func CheckSetupSpace(ctx context.Context, v *api.View, job *model.Instance) {
 	space, err := askForSpace(ctx, v, node, job)
 	switch {
 	case err == nil:
-		plan.SetupWarning = warnOfLittleSpace(node.Name, space, job.Resources.StorageMiB<<20)
+		plan.SetupWarning = warnOfLittleSpace(node.Name, space, build, job.Resources.StorageMiB<<20)
 	case model.IsOutOfImageSpace(err):
 		plan.SetupRefusal = message.Of(err)
 	}
@@ -64,8 +67,11 @@ func askForSpace(ctx context.Context, v *api.View, node *model.Node, job *model.
 
 // warnOfLittleSpace returns a warning if a large setup couldn't be saved in the given space, or else the zero value.
 // storageBytes is the size of the setup's volume, which limits how large it can get.
-func warnOfLittleSpace(node string, space oci.Space, storageBytes int64) message.Text {
+func warnOfLittleSpace(node string, space oci.Space, build *model.SetupBuild, storageBytes int64) message.Text {
 	imageBytes := min(storageBytes, largeSetupBytes)
+	if build.IsUpdate() {
+		imageBytes = min(storageBytes, largeUpdateBytes)
+	}
 
 	// The volume is usually on the same disk, and keeps its files until the image is saved.
 	diskBytes := 2 * imageBytes

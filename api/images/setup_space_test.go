@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/model"
 	"berth/model/oci"
 )
 
@@ -20,9 +21,16 @@ func TestWarnOfLittleSpace(t *testing.T) {
 		"small setup, less space": {3, 2, 2, "needs 4 GiB"},
 	} {
 		space := oci.Space{DiskBytes: test.disk * gib, QuotaBytes: test.quota * gib}
-		got := warnOfLittleSpace("a", space, test.storage*gib).Message
+		got := warnOfLittleSpace("a", space, &model.SetupBuild{}, test.storage*gib).Message
 		if !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
+	}
+}
+
+func TestUpdateNeedsLittleSpace(t *testing.T) {
+	space := oci.Space{DiskBytes: 3 << 30, QuotaBytes: 3 << 30}
+	if got := warnOfLittleSpace("a", space, &model.SetupBuild{BaseImage: "base"}, 50<<30); got.Message != "" {
+		t.Errorf("got %q", got.Message)
 	}
 }

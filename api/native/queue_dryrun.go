@@ -99,7 +99,7 @@ func planInstance(
 	if inst.IsSetup() {
 		inst.Plan.SetupKey = cmd.Setup.ScopedKey()
 		inst.Plan.CachedSetups = images.CachedSetups(v, w.ID, &cmd.Setup)
-		images.CheckSetupSpace(ctx, v, inst)
+		images.CheckSetupSpace(ctx, v, inst, &cmd.Setup)
 	}
 
 	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)
