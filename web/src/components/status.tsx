@@ -64,6 +64,7 @@ export const statusWords = Object.entries(looks).map(([status, [, word]]) => [st
 export function lookOf(instance: Instance): [StateKind, string] {
   const { status, reason, desired, latest_run: run } = instance;
   if (reason === "dependency_failed") return ["failed", "Can't start"];
+  if (reason === "saving_image") return ["waiting", "Saving"];
 
   const active = status === "RUNNING" || status === "PENDING";
   if (active && desired !== "running") return ["waiting", "Stopping"];

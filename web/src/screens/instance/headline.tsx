@@ -98,8 +98,8 @@ function describe(instance: Instance, details: Details): ComponentChildren {
 }
 
 /**
- * Describes an instance that is deleted, asleep or unreachable, is a stopped service, or has no run. Returns undefined
- * for any other instance.
+ * Describes an instance that is deleted, asleep or unreachable, is a stopped service, is a setup past its commands, or
+ * has no run. Returns undefined for any other instance.
  */
 function describeInstanceState(instance: Instance, { subject, why }: Phrases): ComponentChildren {
   const { reason, status, latest_run: run } = instance;
@@ -119,6 +119,11 @@ function describeInstanceState(instance: Instance, { subject, why }: Phrases): C
     const isNeverStarted = reason === "never_started" && !instance.attempts;
     return isNeverStarted ? `${subject} hasn't been started. It costs nothing until it runs.` : `${subject}: ${why}`;
   }
+
+  // A setup's run has ended by the time its image is saved, but the job hasn't.
+  if (reason === "saving_image") return `${subject} has run its commands, and is ${why}`;
+  if (reason === "save_failed") return `${subject} has run its commands, but its ${why}`;
+
   if (reason === "node_unreachable") {
     return (
       <>
