@@ -2,6 +2,7 @@ package folder
 
 import (
 	"cmp"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -32,6 +33,32 @@ func (s *Selection) Tree() setupcache.Tree {
 		}
 	}
 	return tree
+}
+
+// maxReadBytes is the most that a function from Readers returns. A larger file is data, not settings.
+const maxReadBytes = 32 << 20
+
+// Readers maps the name of each selected regular file to a function that reads it. The function returns nil if the file
+// can't be read, which the upload will report.
+func (s *Selection) Readers() map[string]func() []byte {
+	readers := map[string]func() []byte{}
+	for _, e := range s.Entries {
+		if e.Info.Mode().IsRegular() {
+			readers[e.Name] = e.read
+		}
+	}
+	return readers
+}
+
+func (e Entry) read() []byte {
+	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
+	if err != nil {
+		return nil
+	}
+	defer file.Close()
+
+	content, _ := io.ReadAll(io.LimitReader(file, maxReadBytes))
+	return content
 }
 
 // versionInContainer returns the file's version for the setup cache. If the file can't be read, it returns "", which

@@ -9,6 +9,7 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
 	"berth/cmd/berth/local"
 	"berth/internal/message"
 	"berth/model"
@@ -33,7 +34,11 @@ type setup struct {
 func (n *createFlags) findSetup(
 	ctx context.Context, env local.Env, cl *client.Client, base *model.RunSpec,
 ) (*setup, error) {
-	request, err := n.setupRequest(base)
+	upload, err := n.projectFiles(env)
+	if err != nil {
+		return nil, err
+	}
+	request, err := n.setupRequest(base, upload)
 	if err != nil {
 		return nil, err
 	}
@@ -41,17 +46,13 @@ func (n *createFlags) findSetup(
 	if err != nil {
 		return nil, n.setupError(err)
 	}
-	files, err := n.projectFiles(env)
-	if err != nil {
-		return nil, err
-	}
 
-	s := &setup{request: request, planned: planned, files: files}
+	s := &setup{request: request, planned: planned, files: upload.Tree()}
 	keepsVolume := model.KeepsVolume(n.request.Kind, n.request.Volume != "")
 	for _, cached := range planned.Plan.CachedSetups {
 		// A volume that outlives the image would hide what later setups write to its directory.
 		hidden := keepsVolume && slices.Contains(cached.ChangedDirs, base.DataDir())
-		if !hidden && cached.Inputs.Digest(files) == cached.Digest {
+		if !hidden && cached.Inputs.Digest(s.files) == cached.Digest {
 			s.usable = &cached
 			break
 		}
@@ -65,12 +66,12 @@ func (n *createFlags) setupError(err error) error {
 }
 
 // projectFiles returns the files that an upload would contain now.
-func (n *createFlags) projectFiles(env local.Env) (setupcache.Tree, error) {
+func (n *createFlags) projectFiles(env local.Env) (*folder.Selection, error) {
 	files, _, err := n.upload.selectFiles(env)
 	if err != nil {
 		return nil, err
 	}
-	return files.Tree(), files.Sources[0].Root.Close()
+	return files, files.Sources[0].Root.Close()
 }
 
 // uploadWithSetup uploads the files and gives the request the image of berth.yaml's setup, if it has one. base is the
@@ -168,7 +169,9 @@ func (n *createFlags) replaceImage(base, image string) {
 
 // setupRequest returns the request for the setup's job. It uses only the file's top-level settings, so that all tasks
 // get the same image, whichever runs first.
-func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRequest, error) {
+func (n *createFlags) setupRequest(
+	base *model.RunSpec, upload *folder.Selection,
+) (*model.CreateInstanceRequest, error) {
 	var own, topLevel requestFlags
 	if err := n.file.apply(n.file.setup, &own); err != nil {
 		return nil, err
@@ -190,6 +193,12 @@ func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRe
 	if own.setup.incremental {
 		r.Incremental = &model.IncrementalSetup{Rebuild: n.rebuild}
 		script, r.Incremental.Steps = splitIntoSteps(rootScript, commands)
+
+		// A step does something else once the installer's settings have changed.
+		installer := installerChecksum(upload.Readers(), rootScript+"\n"+commands)
+		for i := range r.Incremental.Steps {
+			r.Incremental.Steps[i] += installer
+		}
 
 		// Starting images are shared among the same jobs as caches are.
 		r.Cache = n.request.Cache

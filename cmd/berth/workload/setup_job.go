@@ -67,7 +67,7 @@ func (n *createFlags) startSetup(
 	if err != nil {
 		return nil, err
 	}
-	if checksumOf(filesNow) != checksum {
+	if checksumOf(filesNow.Tree()) != checksum {
 		checksum = to.Upload.ID
 	}
 

@@ -1,0 +1,107 @@
+package workload
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+)
+
+// Python's installers take a package as installed if its name and version match, wherever it came from. And they keep
+// an environment's Python unless the project rules it out. So rerunning them follows neither a changed index nor a
+// relaxed Python version. This file finds such settings in a project, so that changing one causes a clean build.
+//
+// A needless match only costs a clean build in place of an update, so files are recognized by name at any depth.
+
+// installerChecksum returns a checksum of the settings that an update wouldn't follow. files maps the path of each
+// uploaded file to a function that reads it. script holds the setup's commands.
+func installerChecksum(files map[string]func() []byte, script string) string {
+	requirements := requirementsFiles(files, script)
+
+	sum := sha256.New()
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		read := files[name]
+
+		var settings []string
+		switch base := path.Base(name); {
+		case base == ".python-version", base == "uv.toml", base == "pip.conf":
+			settings = []string{string(read())}
+		case base == "pyproject.toml", base == "pixi.toml":
+			settings = manifestSettings(read())
+		case requirements[name]:
+			settings = requirementsSettings(read())
+		}
+
+		if len(settings) > 0 {
+			fmt.Fprintf(sum, "%q %q\n", name, settings)
+		}
+	}
+	return fmt.Sprintf("%.16x", sum.Sum(nil))
+}
+
+// requirementsName matches the base name of a requirements file, in a command or in a file that includes it.
+var requirementsName = regexp.MustCompile(`[\w.-]+\.(txt|in|pip|lock)\b`)
+
+// requirementsFiles returns the paths of the files that script may install from, directly or through other files.
+func requirementsFiles(files map[string]func() []byte, script string) map[string]bool {
+	found := map[string]bool{}
+	for texts := []string{script}; len(texts) > 0; texts = texts[1:] {
+		mentioned := requirementsName.FindAllString(texts[0], -1)
+		for name, read := range files {
+			if !found[name] && slices.Contains(mentioned, path.Base(name)) {
+				found[name] = true
+				texts = append(texts, string(read()))
+			}
+		}
+	}
+	return found
+}
+
+var (
+	// listingOption matches the options in a requirements file that only say which packages to install.
+	listingOption = regexp.MustCompile(`^(-[rce]|--(requirement|constraint|editable|hash))`)
+
+	// seedPackage matches a requirement that uv never removes from a seeded environment.
+	seedPackage = regexp.MustCompile(`(?i)^(pip|setuptools|wheel)([^\w.-]|$)`)
+)
+
+// requirementsSettings returns the lines of a requirements file that an update wouldn't follow.
+func requirementsSettings(text []byte) (settings []string) {
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSpace(line)
+		configuresInstaller := strings.HasPrefix(line, "-") && !listingOption.MatchString(line)
+		if configuresInstaller || seedPackage.MatchString(line) {
+			settings = append(settings, line)
+		}
+	}
+	return settings
+}
+
+// installerKeys are the keys under which uv, pixi and Poetry keep such settings, at various depths.
+var installerKeys = []string{"requires-python", "uv", "pypi-options", "index", "source"}
+
+// manifestSettings returns the values of installerKeys in a TOML file.
+func manifestSettings(text []byte) (settings []string) {
+	var manifest map[string]any
+	if err := toml.Unmarshal(text, &manifest); err != nil {
+		return []string{string(text)} // the installer may understand more
+	}
+
+	var search func(prefix string, table map[string]any)
+	search = func(prefix string, table map[string]any) {
+		for _, key := range slices.Sorted(maps.Keys(table)) {
+			if slices.Contains(installerKeys, key) {
+				settings = append(settings, fmt.Sprintf("%s%s = %q", prefix, key, table[key]))
+			} else if inner, isTable := table[key].(map[string]any); isTable {
+				search(prefix+key+".", inner)
+			}
+		}
+	}
+	search("", manifest)
+	return settings
+}
