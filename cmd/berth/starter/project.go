@@ -144,15 +144,21 @@ func condaDependencies(text []byte) ([]any, error) {
 
 // declaresPipDependencies reports whether pip would find a list of packages to install.
 func (p *project) declaresPipDependencies() bool {
-	if p.requirements != "" {
-		return true
-	}
+	return p.requirements != "" || p.metadataWithDependencies() != ""
+}
+
+// metadataWithDependencies returns the name of the file that describes the project as a package, or "" if the package
+// has no dependencies.
+func (p *project) metadataWithDependencies() string {
 	if p.Project != nil && (len(p.Project.Dependencies) > 0 || slices.Contains(p.Project.Dynamic, "dependencies")) {
-		return true
+		return "pyproject.toml"
 	}
 
 	setup := append(p.read("setup.py"), p.read("setup.cfg")...)
-	return p.isInstallable() && bytes.Contains(setup, []byte("install_requires"))
+	if p.isInstallable() && bytes.Contains(setup, []byte("install_requires")) {
+		return p.find("setup.py", "pyproject.toml")
+	}
+	return ""
 }
 
 // isInstallable reports whether pip can install the project itself as a package.

@@ -28,9 +28,9 @@ const GPUs = 1
 type File struct {
 	Tool   string // the package manager, or empty if the project declares no dependencies
 	Image  string
-	Setup  []string // the shell commands that install the dependencies
-	Task   string   // the name of the task that runs script, or empty if no script was found
-	script string   // the path of the project's main script, such as train.py
+	Setup  Setup
+	Task   string // the name of the task that runs script, or empty if no script was found
+	script string // the path of the project's main script, such as train.py
 
 	// Missing lists the modules that the project imports, but that the setup may not install.
 	Missing []string
@@ -38,6 +38,15 @@ type File struct {
 	Unused []string
 	// Warning says why the setup is likely to fail, or is empty.
 	Warning string
+}
+
+// Setup installs a project's dependencies.
+type Setup struct {
+	Commands []string // for a shell
+
+	// Incremental is set if the commands can run on their own earlier result, and still end where a clean build would.
+	// TestPythonChanges in test/e2e must show that with the real tool.
+	Incremental bool
 }
 
 // Detect chooses the settings for the project in dir. image is the user's choice of base image, or empty.
@@ -48,10 +57,7 @@ func Detect(dir fs.FS, image string) (*File, error) {
 	}
 
 	t := chooseTool(p)
-	f := &File{
-		Image: cmp.Or(t.image, "python:"+p.pythonVersion()),
-		Setup: t.commands(p),
-	}
+	f := &File{Image: cmp.Or(t.image, "python:"+p.pythonVersion())}
 	if t.warning != nil {
 		f.Warning = t.warning(p)
 	}
@@ -74,7 +80,8 @@ func Detect(dir fs.FS, image string) (*File, error) {
 		f.useImage(torchImage)
 	}
 
-	f.Unused = p.unused(t, f.Setup)
+	f.Setup = t.setup(p, f.Image)
+	f.Unused = p.unused(t, f.Setup.Commands)
 	return f, nil
 }
 
@@ -93,8 +100,13 @@ func (f *File) String() string {
 	text := fmt.Sprintf("image: %sgpus: %d\n", image, GPUs)
 
 	text += "\n# Runs once, and again when a file that it reads changes. Only notebooks need Jupyter.\nsetup:\n"
-	for _, command := range f.Setup {
-		text += "  - " + command + "\n"
+	indent := "  "
+	if f.Setup.Incremental {
+		text += "  incremental: true  # these commands are safe to rerun on their own result\n  command:\n"
+		indent = "    "
+	}
+	for _, command := range f.Setup.Commands {
+		text += indent + "- " + command + "\n"
 	}
 
 	// If there is no script, show an example as a comment.

@@ -23,12 +23,27 @@ func detect(t *testing.T, files ...string) *File {
 		t.Fatal(err)
 	}
 
-	var written struct{ Setup []string }
-	if err := yaml.Unmarshal([]byte(f.String()), &written); err != nil || !slices.Equal(written.Setup, f.Setup) {
+	var written struct{ Setup yaml.Node }
+	if err := yaml.Unmarshal([]byte(f.String()), &written); err != nil {
+		t.Fatalf("%v:\n%s", err, f)
+	}
+
+	var setup struct {
+		Incremental bool
+		Command     []string
+	}
+	if written.Setup.Kind == yaml.MappingNode {
+		err = written.Setup.Decode(&setup)
+	} else {
+		err = written.Setup.Decode(&setup.Command)
+	}
+	if err != nil || !slices.Equal(setup.Command, f.Setup.Commands) || setup.Incremental != f.Setup.Incremental {
 		t.Fatalf("the setup doesn't survive being written (%v):\n%s", err, f)
 	}
 	return f
 }
+
+const exactInstall = "uv pip install --exact --upgrade --index-strategy unsafe-best-match --compile-bytecode"
 
 func TestDetect(t *testing.T) {
 	const toml, conda = "pyproject.toml", "dependencies: [python]"
@@ -37,17 +52,17 @@ func TestDetect(t *testing.T) {
 		want  string   // image and last command
 	}{
 		{nil, "python:3.12 pip install jupyterlab"},
-		{[]string{"requirements.txt", "", toml, "[tool.ruff]", "env.yaml", "a: b"}, "python:3.12 pip install jupyterlab -r requirements.txt"},
-		{[]string{"requirements.txt", "-e .[dev]", "setup.py", ""}, "python:3.12 pip install jupyterlab -r requirements.txt"},
-		{[]string{"requirements.txt", "-e ./lib", "setup.py", "python_requires='>=3.7, <3.11',"}, "python:3.10 pip install -e ."},
-		{[]string{"uv.lock", "", "environment.yml", conda, ".python-version", "3.11.9; rm x"}, "python:3.11.9 uv sync"},
-		{[]string{toml, "[project]\nrequires-python = '>=3.13'"}, "python:3.13 uv sync"},
-		{[]string{toml, "[project]\nrequires-python = '~=3.10.2'\n[tool.uv]", "setup.py", ""}, "python:3.10 uv sync"},
+		{[]string{"requirements.txt", "", toml, "[tool.ruff]", "env.yaml", "a: b"}, "python:3.12 " + exactInstall + " -r requirements.txt"},
+		{[]string{"requirements.txt", "-e .[dev]", "setup.py", ""}, "python:3.12 " + exactInstall + " -r requirements.txt"},
+		{[]string{"requirements.txt", "-e ./lib", "setup.py", "python_requires='>=3.7, <3.11',"}, "python:3.10 uv pip install -e ."},
+		{[]string{"uv.lock", "", "environment.yml", conda, ".python-version", "3.11.9; rm x"}, "python:3.11.9 uv sync --compile-bytecode"},
+		{[]string{toml, "[project]\nrequires-python = '>=3.13'"}, "python:3.13 uv sync --compile-bytecode"},
+		{[]string{toml, "[project]\nrequires-python = '~=3.10.2'\n[tool.uv]", "setup.py", ""}, "python:3.10 uv sync --compile-bytecode"},
 		{[]string{toml, "[tool.poetry.dependencies]\npython = '~3.9 || 3.11.*'"}, "python:3.11 poetry install --no-root"},
 		{[]string{toml, "[project]\nname = 'My-Lab'", "poetry.lock", "", "src/my_lab/a.py", ""}, "python:3.12 poetry install"},
 		{[]string{"environment.yaml", conda, "setup.py", ""}, "condaforge/miniforge3 python -m pip install -e ."},
 	} {
-		if f := detect(t, c.files...); f.Image+" "+f.Setup[len(f.Setup)-1] != c.want {
+		if f := detect(t, c.files...); f.Image+" "+f.Setup.Commands[len(f.Setup.Commands)-1] != c.want {
 			t.Errorf("%q: want %s, got\n%s", c.files, c.want, f)
 		}
 	}
@@ -81,6 +96,44 @@ func TestToolIsRecognizedByContent(t *testing.T) {
 		if f.Tool != c.tool || !strings.Contains(f.String(), c.command) {
 			t.Errorf("%q: want %s with %q, got %s with\n%s", c.files, c.tool, c.command, f.Tool, f)
 		}
+	}
+}
+
+func TestIncremental(t *testing.T) {
+	const needsTorch = "setup(install_requires=['torch'])"
+	for _, c := range []struct {
+		files       []string
+		incremental bool
+		end         string // of the setup
+	}{
+		{[]string{"pixi.toml", ""}, true, ""},
+		{[]string{"environment.yml", "dependencies: [python]"}, false, ""},
+		{[]string{"poetry.lock", ""}, false, ""},
+		{[]string{"requirements.txt", "", ".python-version", "3.8.2"}, true, " -r requirements.txt"},
+		{[]string{"requirements.txt", "", ".python-version", "3.7"}, false, "pip install jupyterlab -r requirements.txt"},
+		{[]string{"train.py", "import torch", "setup.py", ""}, false, "; pip install -e ."},
+
+		// The dependencies get a command of their own, before the project is built.
+		{[]string{"uv.lock", ""}, true, "jupyterlab; uv sync --compile-bytecode"},
+		{[]string{"uv.lock", "", "setup.py", ""}, true, "uv sync --no-install-project; uv sync --compile-bytecode"},
+		{[]string{"setup.py", needsTorch}, true, exactInstall + " -r setup.py; uv pip install -e ."},
+		{[]string{"setup.py", needsTorch, "requirements.txt", "-e ."}, true, exactInstall + " -r requirements.txt"},
+	} {
+		f := detect(t, c.files...)
+		if f.Setup.Incremental != c.incremental || !strings.HasSuffix(strings.Join(f.Setup.Commands, "; "), c.end) {
+			t.Errorf("%q: want incremental to be %t, and %q at the end, got\n%s", c.files, c.incremental, c.end, f)
+		}
+	}
+}
+
+// TestOwnImageKeepsItsPackages checks that a pip project can use the PyTorch in the user's image.
+func TestOwnImageKeepsItsPackages(t *testing.T) {
+	f, err := Detect(fstest.MapFS{"requirements.txt": {Data: []byte("torch")}}, "nvcr.io/nvidia/pytorch:25.01-py3")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f.Setup.Incremental || !slices.Equal(f.Setup.Commands, []string{"pip install jupyterlab -r requirements.txt"}) {
+		t.Errorf("want only pip, got\n%s", f)
 	}
 }
 

@@ -15,8 +15,8 @@ type tool struct {
 
 	// isUsedBy reports whether a project that has no lock file uses the tool.
 	isUsedBy func(*project) bool
-	// commands returns the setup.
-	commands func(*project) []string
+	// setup returns the commands that install the project in an image.
+	setup func(p *project, image string) Setup
 	// warning returns the reason why the setup is likely to fail, or "". The function can be nil.
 	warning func(*project) string
 }
@@ -28,12 +28,12 @@ const (
 
 // tools lists the package managers in order of preference. The last one suits every project.
 var tools = []tool{
-	{name: "pixi", lock: "pixi.lock", image: condaImage, isUsedBy: usesPixi, commands: pixiCommands,
+	{name: "pixi", lock: "pixi.lock", image: condaImage, isUsedBy: usesPixi, setup: pixiSetup,
 		warning: pixiWarning},
-	{name: "conda", image: condaImage, isUsedBy: usesConda, commands: condaCommands},
-	{name: "uv", lock: "uv.lock", isUsedBy: usesUV, commands: uvCommands},
-	{name: "Poetry", lock: "poetry.lock", isUsedBy: usesPoetry, commands: poetryCommands},
-	{name: pipName, commands: pipCommands},
+	{name: "conda", image: condaImage, isUsedBy: usesConda, setup: condaSetup},
+	{name: "uv", lock: "uv.lock", isUsedBy: usesUV, setup: uvSetup},
+	{name: "Poetry", lock: "poetry.lock", isUsedBy: usesPoetry, setup: poetrySetup},
+	{name: pipName, setup: pipSetup},
 }
 
 // chooseTool returns the project's package manager. A lock file takes precedence over all other signs.
@@ -58,7 +58,7 @@ func usesPixi(p *project) bool { return p.find("pixi.toml") != "" || p.Tool.Pixi
 // pixiCUDA matches the CUDA version among the system requirements in a pixi manifest.
 var pixiCUDA = regexp.MustCompile(`[\s{.]cuda *= *["'](\d+(\.\d+)?)["']`)
 
-func pixiCommands(p *project) []string {
+func pixiSetup(p *project, _ string) Setup {
 	// The cache goes to /tmp, which isn't saved in the image.
 	install := "PIXI_CACHE_DIR=/tmp/pixi pixi install"
 
@@ -67,12 +67,12 @@ func pixiCommands(p *project) []string {
 		install = "CONDA_OVERRIDE_CUDA=" + string(version[1]) + " " + install
 	}
 
-	return []string{
+	return Setup{Incremental: true, Commands: []string{
 		"pip install jupyterlab",
-		"conda install -q -y pixi",
+		"command -v pixi || conda install -q -y pixi", // conda would download the channel's index in every update
 		install,
 		`eval "$(pixi shell-hook --as-is --no-completions --shell bash)"`,
-	}
+	}}
 }
 
 // pixiWarning catches a project that was created on a Mac or on Windows, because pixi init lists only that platform.
@@ -87,14 +87,15 @@ func (p *project) pixiManifest() []byte { return p.read(p.find("pixi.toml", "pyp
 
 func usesConda(p *project) bool { return p.condaFile != "" }
 
-func condaCommands(p *project) []string {
+// condaSetup isn't incremental, because conda env create refuses to touch an environment that exists.
+func condaSetup(p *project, _ string) Setup {
 	commands := []string{
 		"pip install jupyterlab",
 		"conda env create -q -n project -f " + p.condaFile,
 		"conda activate project",
 		"python -m pip install ipykernel",
 	}
-	return append(commands, p.installEditable(p.condaFile, "python -m pip")...)
+	return Setup{Commands: append(commands, p.installEditable(p.condaFile, "python -m pip")...)}
 }
 
 func usesUV(p *project) bool {
@@ -109,18 +110,30 @@ func usesUV(p *project) bool {
 	return !p.isInstallable() && p.requirements == ""
 }
 
-func uvCommands(*project) []string { return []string{"pip install uv jupyterlab", "uv sync"} }
+// Unlike pip, uv compiles no bytecode by default. Every job would then do that again for each module that it imports.
+const compileBytecode = "--compile-bytecode"
+
+func uvSetup(p *project, _ string) Setup {
+	commands := []string{"pip install uv jupyterlab"}
+
+	// If the project fails to build, the next try keeps what the commands before it have installed.
+	if p.isInstallable() {
+		commands = append(commands, "uv sync --no-install-project")
+	}
+	return Setup{Incremental: true, Commands: append(commands, "uv sync "+compileBytecode)}
+}
 
 func usesPoetry(p *project) bool {
 	return p.Tool.Poetry != nil || strings.HasPrefix(p.BuildSystem.Backend, "poetry")
 }
 
-func poetryCommands(p *project) []string {
+// poetrySetup isn't incremental, because even poetry sync doesn't reinstall a local dependency that was edited.
+func poetrySetup(p *project, _ string) Setup {
 	install := "poetry install"
 	if !p.hasPackage() {
 		install += " --no-root"
 	}
-	return []string{"pip install poetry jupyterlab", install}
+	return Setup{Commands: []string{"pip install poetry jupyterlab", install}}
 }
 
 // hasPackage reports whether Poetry would find code to install. Without any, poetry install needs --no-root.
@@ -148,12 +161,45 @@ func (p *project) hasPackage() bool {
 	return false
 }
 
-func pipCommands(p *project) []string {
+// modernPythonImage matches the official Python images that uv supports, which start at 3.8.
+var modernPythonImage = regexp.MustCompile(`^python:3\.([89]|\d\d)\b`)
+
+// pipSetup installs a pip project with uv if it can, because pip never removes a package. uv needs an environment of
+// its own for that, and would fill it with second copies of the image's packages. So an image that may come with
+// PyTorch gets pip.
+func pipSetup(p *project, image string) Setup {
+	if !p.declaresPipDependencies() || !modernPythonImage.MatchString(image) {
+		return plainPipSetup(p)
+	}
+
+	// The index strategy is pip's. uv's own takes each package from the first index that has it, which often fails
+	// with PyTorch's index and its old copies of common packages.
+	install := "uv pip install --exact --upgrade --index-strategy unsafe-best-match " + compileBytecode
+	if p.requirements != "" {
+		install += " -r " + p.requirements
+	}
+
+	// If the project fails to build, the next try keeps its dependencies. So they're installed separately.
+	editable := p.installEditable(p.requirements, "uv pip")
+	if metadata := p.metadataWithDependencies(); metadata != "" && editable != nil {
+		install += " -r " + metadata
+	}
+
+	commands := []string{
+		"pip install uv jupyterlab",
+		"uv venv --allow-existing --seed",
+		". .venv/bin/activate", // for the commands that the user adds
+		install,
+	}
+	return Setup{Incremental: true, Commands: append(commands, editable...)}
+}
+
+func plainPipSetup(p *project) Setup {
 	install := "pip install jupyterlab"
 	if p.requirements != "" {
 		install += " -r " + p.requirements
 	}
-	return append([]string{install}, p.installEditable(p.requirements, "pip")...)
+	return Setup{Commands: append([]string{install}, p.installEditable(p.requirements, "pip")...)}
 }
 
 // editableSelf matches a line in a dependency file that installs the project itself, such as "-e .".
