@@ -193,7 +193,7 @@ vm-test: prepare-vm deb ## test the Debian package in a VM with systemd
 jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made from Debian packages
 	go run ./test/tools/jupyter-image
 
-python-image: prepare-image ## build build/python.tar, an image with pip, uv, Poetry, conda and an offline package index
+python-image: prepare-image ## build build/python.tar, an image with pip, uv, Poetry, conda, pixi and an offline package index
 	go run ./test/tools/jupyter-image -python -o build/python.tar
 
 lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline, unless CI is set)

@@ -17,6 +17,8 @@ type pythonProject struct {
 
 const projectMetadata = "[project]\nname = 'lab'\nversion = '1'\nrequires-python = '>=3.11'\n"
 
+const setuptoolsBackend = "[build-system]\nrequires = ['setuptools']\nbuild-backend = 'setuptools.build_meta'\n"
+
 const cExtension = `#include <Python.h>
 static PyModuleDef module = {PyModuleDef_HEAD_INIT, "fast", "first build"};
 PyMODINIT_FUNC PyInit_fast(void) { return PyModule_Create(&module); }
@@ -25,18 +27,33 @@ PyMODINIT_FUNC PyInit_fast(void) { return PyModule_Create(&module); }
 const trainNotebook = `{"nbformat": 4, "nbformat_minor": 4, "metadata": {}, "cells": [
 {"cell_type": "code", "metadata": {}, "execution_count": null, "outputs": [], "source": "%run train.py"}]}`
 
+// offlineChannel is the image's copy of conda-forge, in quotes. pixi can't use a directory as a mirror.
+const offlineChannel = "'file:///srv/conda/conda-forge'"
+
+// pixiWorkspace returns the start of a pixi.toml that works offline. It ends inside the table of PyPI dependencies.
+func pixiWorkspace(channels string) string {
+	return "[workspace]\nchannels = [" + channels + "]\nplatforms = ['linux-64']\nconda-pypi-map = {}\n" +
+		"[pypi-options]\nindex-url = 'file:///srv/index'\n" +
+		"[pypi-dependencies]\nlab = {path = '.', editable = true}\n"
+}
+
 var pythonProjects = []pythonProject{
 	{"uv", "/opt/berth/project/.venv", map[string]string{
 		"pyproject.toml": projectMetadata + "dependencies = ['humanize']\n[tool.uv]\n[build-system]\nrequires = ['hatchling']\nbuild-backend = 'hatchling.build'",
 	}},
-	{"pip", "/opt/conda", map[string]string{
+	{"pip", "/opt/berth/project/.venv", map[string]string{
 		"requirements.txt": "humanize",
 		"setup.py":         "from setuptools import *\nsetup(name='lab', package_dir={'': 'src'}, packages=['lab'], ext_modules=[Extension('lab.fast', ['fast.c'])])",
 		"fast.c":           cExtension,
 	}},
 	{"conda", "/opt/conda/envs/project", map[string]string{
 		"environment.yml": "name: lab\nchannels: [conda-forge]\ndependencies: [python=3.11, humanize]",
-		"pyproject.toml":  projectMetadata + "[build-system]\nrequires = ['setuptools']\nbuild-backend = 'setuptools.build_meta'",
+		"pyproject.toml":  projectMetadata + setuptoolsBackend,
+	}},
+	{"pixi", "/opt/berth/project/.pixi/envs/default", map[string]string{
+		"pixi.toml": pixiWorkspace(offlineChannel) +
+			"[dependencies]\npython = '3.11.*'\nhumanize = '*'\nipykernel = '*'",
+		"pyproject.toml": projectMetadata + setuptoolsBackend,
 	}},
 	// Poetry only reads indexes over HTTP, so this project names the wheel.
 	{"Poetry", "/opt/berth/project/.venv", map[string]string{
@@ -44,17 +61,24 @@ var pythonProjects = []pythonProject{
 	}},
 }
 
-// TestPythonProjects follows docs/users/python.md with the real tools. It needs "make python-image".
-func TestPythonProjects(t *testing.T) {
-	tier.Full(t, "python")
-	t.Parallel()
+// newPythonDaemon starts a daemon that has the image from "make python-image", named python:3.12.
+func newPythonDaemon(t *testing.T) *daemon {
 	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
 	d.Up()
+
 	archive, err := filepath.Abs("../../build/python.tar")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.Run("image", "import", archive)
+	return d
+}
+
+// TestPythonProjects follows docs/users/python.md with the real tools. It needs "make python-image".
+func TestPythonProjects(t *testing.T) {
+	tier.Full(t, "python")
+	t.Parallel()
+	d := newPythonDaemon(t)
 	anna := d.newPerson("anna")
 	anna.sh("train", "berth up base --image python:3.12 && berth image save base condaforge/miniforge3")
 	wheel := anna.must("exec", "base", "--", "printf /srv/index/humanize/*.whl").Stdout
@@ -105,7 +129,7 @@ func (project pythonProject) try(p *person, dir string) {
 		p.write(dir+"/fast.c", strings.Replace(cExtension, "first", "second", 1))
 		run(show, true, "second build")
 	}
-	if dir == "uv" || dir == "poetry" {
+	if dir == "uv" || dir == "poetry" || dir == "pixi" {
 		run("berth run --trust -- "+dir+" run python train.py", false, "edited in ")
 	}
 

@@ -110,7 +110,7 @@ func TestIncremental(t *testing.T) {
 		{[]string{"environment.yml", "dependencies: [python]"}, false, ""},
 		{[]string{"poetry.lock", ""}, false, ""},
 		{[]string{"requirements.txt", "", ".python-version", "3.8.2"}, true, " -r requirements.txt"},
-		{[]string{"requirements.txt", "", ".python-version", "3.7"}, false, "pip install jupyterlab -r requirements.txt"},
+		{[]string{"requirements.txt", "", ".python-version", "3.7"}, false, "jupyterlab -r requirements.txt"},
 		{[]string{"train.py", "import torch", "setup.py", ""}, false, "; pip install -e ."},
 
 		// The dependencies get a command of their own, before the project is built.

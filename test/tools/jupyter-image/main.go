@@ -1,5 +1,5 @@
-// Command jupyter-image builds a Jupyter image from Debian packages and writes it as an OCI archive. Later runs reuse the
-// archive. With -python, it builds an image with Jupyter, pip, uv, Poetry and conda from conda-forge instead.
+// Command jupyter-image builds a Jupyter image from Debian packages and writes it as an OCI archive. Later runs reuse
+// the archive. With -python, it builds an image with Jupyter, pip, uv, Poetry, conda and pixi from conda-forge instead.
 package main
 
 import (

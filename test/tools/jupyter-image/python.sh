@@ -9,6 +9,11 @@ create() { /build/micromamba create --yes --quiet --override-channels --channel 
 create --root-prefix /build/tools --prefix /opt/conda python=3.12 pip conda python-uv poetry jupyterlab
 # The channel has a different Python version, so tests can tell a project's Python from the image's.
 create --root-prefix /build/channel --prefix /build/python --no-pyc python=3.11 pip ipykernel hatchling editables poetry-core humanize
+# The channel also has pixi, which a setup installs, and the image's Python version, which a project can switch to.
+create --root-prefix /build/channel --prefix /build/more --no-pyc python=3.12 pip ipykernel pixi
+# uv can't download another version of Python offline, but it finds one in PATH.
+create --root-prefix /build/channel --prefix /opt/python3.11 --no-pyc --always-copy python=3.11
+ln -s /opt/python3.11/bin/python3.11 /usr/local/bin
 
 /opt/conda/bin/python - <<'PYTHON'
 import json
