@@ -146,6 +146,7 @@ type scriptResult struct {
 
 	scriptErr error
 	steps     *progress
+	origins   origins
 	env       []string // the variables to store in the image
 
 	// inputs holds the files that the scripts used. It's incomplete if trackingErr is set.
@@ -194,6 +195,7 @@ func (b *build) observeScripts(start *startingImage) (*scriptResult, error) {
 	// Collect the inputs right away, because all later steps read or move the project's files.
 	result.inputs = project.usedInputs(opened)
 	result.steps = b.readProgress(started, result.scriptErr == nil)
+	result.origins = project.readOrigins()
 	return result, nil
 }
 

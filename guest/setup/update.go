@@ -34,6 +34,8 @@ type baseline struct {
 
 	// Versions holds the versions of the uploaded files that the setup read, by relative path.
 	Versions map[string]string
+
+	Origins origins
 }
 
 // startingImage is what an update needs to know about the setup that built its image. It's zero in a clean build.
@@ -125,6 +127,10 @@ func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 		return nil
 	}
 
+	if err := result.origins.checkSame(start.Origins); err != nil {
+		return err
+	}
+
 	// Steps that the starting image hadn't finished do the same work as in a clean build, so they can add anything.
 	oldStepsEnded := result.steps.endOf(start.FinishedSteps)
 	var kept, added int64
@@ -195,7 +201,11 @@ func (b *build) describeAsStartingImage(start *startingImage, steps *progress) s
 
 // measureBaseline returns the baseline for a new starting image. Call it after the outputs are saved.
 func (b *build) measureBaseline(start *startingImage, result *scriptResult) baseline {
-	measured := baseline{FinishedSteps: result.steps.finished(), Versions: result.readVersions()}
+	measured := baseline{
+		FinishedSteps: result.steps.finished(),
+		Versions:      result.readVersions(),
+		Origins:       result.origins,
+	}
 	b.walkInstalledFiles(func(size int64, changed time.Time) {
 		measured.TotalBytes += size
 		if !changed.After(result.steps.started) {

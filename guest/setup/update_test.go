@@ -173,3 +173,28 @@ func TestUpdateThatFailsOnAChangedFileDoesNotStartOver(t *testing.T) {
 		t.Errorf("got %+v and the error %v", report, err)
 	}
 }
+
+func TestUpdateStartsOverForAnotherIndex(t *testing.T) {
+	lock := func(version, index string) string {
+		const format = `name = "torch"\nversion = "%s"\nsource = { registry = "%s" }\n`
+		return createVenv + "; printf '" + format + "' " + version + " " + index + " >uv.lock"
+	}
+	for _, test := range []struct {
+		command   string
+		startOver bool
+	}{
+		{lock("1", "https://a"), false},
+		{lock("2", "https://b"), false}, // uv installs a new version anyway
+		{lock("1", "https://b"), true},
+	} {
+		root := newImageRoot(t)
+		_, _, err := root.build(lock("1", "https://a"))
+		must(t, err)
+
+		_, report, err := root.build(test.command)
+		must(t, err)
+		if report.StartOver != test.startOver {
+			t.Errorf("%s: got %+v", test.command, report)
+		}
+	}
+}
