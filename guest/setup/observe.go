@@ -22,25 +22,35 @@ import (
 // reads will count too.
 func (s *snapshot) usedInputs(opened map[string]bool) setupcache.Inputs {
 	var used setupcache.Inputs
+	var emptyFiles []string
+	skippedKinds := map[string]bool{}
 	for name, e := range s.entries {
-		if e.isDir() {
+		switch {
+		case e.isDir():
 			if s.wasUsed(name) {
 				used.Listed = append(used.Listed, name)
 			}
-			continue
+		case opened[name] || s.wasUsed(name):
+			used.Read = append(used.Read, name)
+		case e.Size == 0:
+			emptyFiles = append(emptyFiles, name)
+		default:
+			skippedKinds[kindPattern(name)] = true
 		}
+	}
 
-		read := opened[name] || s.wasUsed(name)
-		if !read && e.Size == 0 {
-			// tar archives an empty file without opening it, so listing the file's directory counts as reading it.
-			read = s.wasUsed(path.Dir(name))
-		}
-		if read {
+	// tar archives an empty file without opening it, so listing the file's directory counts as reading it. But a tool
+	// that has skipped other files of that kind was only looking around.
+	for _, name := range emptyFiles {
+		if s.wasUsed(path.Dir(name)) && !skippedKinds[kindPattern(name)] {
 			used.Read = append(used.Read, name)
 		}
 	}
 	return used
 }
+
+// kindPattern returns the pattern for the files in name's directory that have its extension, such as src/*.py.
+func kindPattern(name string) string { return path.Dir(name) + "/*" + path.Ext(name) }
 
 // wasUsed reports whether the metadata of a file or directory shows that it was used since the snapshot was taken.
 func (s *snapshot) wasUsed(name string) bool {

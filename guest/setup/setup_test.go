@@ -108,6 +108,21 @@ func TestNewSourceFileIsNoInput(t *testing.T) {
 	}
 }
 
+func TestEmptyFileIsOnlyAnInputIfItsKindIsRead(t *testing.T) {
+	withEmptyFile := func(script string) setupcache.Report {
+		b := newBuild(t, t.TempDir(), script)
+		b.workDir = upload(t, files{"todo.py": ""})
+		return b.mustRun(t)
+	}
+
+	if !isReused(t, withEmptyFile("ls >/dev/null"), files{"todo.py": "done", "plot.py": "plot"}) {
+		t.Error("rebuilt after a listing")
+	}
+	if isReused(t, withEmptyFile("tar cf ~/all.tar ."), files{"todo.py": "done"}) {
+		t.Error("reused after the file was archived")
+	}
+}
+
 func TestWithoutAccessTimes(t *testing.T) {
 	tier.Gate(t)
 	need.Root(t)
