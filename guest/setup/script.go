@@ -67,6 +67,9 @@ func (b *build) runScripts() ([]string, error) {
 	startDir := []string{startDirVariable + "=" + b.projectDir}
 	variables := slices.Concat(defaultVariables, os.Environ(), startDir)
 	initial := parseEnvironment(variables...)
+	if advice := adviceForUV(b.script, initial); advice != "" {
+		printNote("%s", advice)
+	}
 
 	// Run the root script with root's home directory. It needs no credential, since this process is already root.
 	env := maps.Clone(initial)
