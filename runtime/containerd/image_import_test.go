@@ -150,6 +150,7 @@ func fillingDisk() func(string, *unix.Statfs_t) error {
 	return func(path string, stat *unix.Statfs_t) error {
 		err := unix.Statfs(path, stat)
 		stat.Bsize, stat.Blocks, stat.Bavail = mib, 1<<30, 1<<30-100*calls.Add(1)
+		stat.Bfree = stat.Bavail
 		return err
 	}
 }
@@ -330,6 +331,7 @@ func TestBoundsForWorkspaces(t *testing.T) {
 		err := unix.Statfs(path, stat)
 		stat.Blocks = 1000 << 30 / uint64(stat.Bsize)
 		stat.Bavail = stat.Blocks / 11
+		stat.Bfree = stat.Bavail
 		return err
 	}
 	if _, err := r.Import(t.Context(), bytes.NewReader(archive), oci.Scope{Workspace: "w6"}.StoredName("")); !errors.Is(err, runtime.ErrNoSpace) {
@@ -337,6 +339,16 @@ func TestBoundsForWorkspaces(t *testing.T) {
 	}
 	if _, err := r.Import(t.Context(), bytes.NewReader(archive), ""); err != nil {
 		t.Errorf("the import of a cluster admin: %v", err)
+	}
+	r.Statfs = func(path string, stat *unix.Statfs_t) error {
+		err := unix.Statfs(path, stat)
+		stat.Blocks = 1000 << 30 / uint64(stat.Bsize)
+		stat.Bavail = stat.Blocks / 11
+		stat.Bfree = stat.Blocks / 2
+		return err
+	}
+	if _, err := r.Import(t.Context(), bytes.NewReader(archive), oci.Scope{Workspace: "w7"}.StoredName("")); err != nil {
+		t.Errorf("a disk with much reserved space, and a sixth of the rest free: %v", err)
 	}
 	r.Statfs = func(path string, stat *unix.Statfs_t) error {
 		err := unix.Statfs(path, stat)

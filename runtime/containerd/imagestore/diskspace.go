@@ -87,7 +87,8 @@ func (s *Store) measureDisks(ctx context.Context) (*diskSpace, error) {
 			return nil, fmt.Errorf("check free space on %s: %w", path, err)
 		}
 
-		size := int64(stat.Blocks) * stat.Bsize
+		// Like the agent, leave out the blocks that the filesystem reserves.
+		size := diskUse(&stat).Total
 		space.disks = append(space.disks, disk{
 			path:          path,
 			size:          size,
