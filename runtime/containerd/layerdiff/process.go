@@ -43,6 +43,7 @@ const (
 	maxReported = 20
 	maxMemory   = 2 << 30 // the helper process's memory limit, in bytes
 	bufferSize  = 256 << 10
+	pipeSize    = 1 << 20 // with the default of 64 KiB, switching between the two processes costs more than copying
 )
 
 // Write writes a layer as a tar archive, by running `berth-helper layer`. helper is the path of that binary. Write
@@ -109,6 +110,12 @@ func (w *watchedWriter) Write(p []byte) (n int, err error) {
 	return n, w.err
 }
 
+// ReadFrom implements io.ReaderFrom, to empty the helper's pipe with a single read.
+func (w *watchedWriter) ReadFrom(pipe io.Reader) (int64, error) {
+	// Hide the methods that would bypass the buffer.
+	return io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{pipe}, make([]byte, pipeSize))
+}
+
 // Run implements `berth-helper layer`. It writes the layer to standard output, and the Report to standard error.
 func Run(argument string) error {
 	var request Request
@@ -124,6 +131,7 @@ func Run(argument string) error {
 		return err
 	}
 
+	_, _ = unix.FcntlInt(os.Stdout.Fd(), unix.F_SETPIPE_SZ, pipeSize) // a smaller pipe is only slower
 	output := bufio.NewWriterSize(os.Stdout, bufferSize)
 	w := newWalker(request, output)
 
