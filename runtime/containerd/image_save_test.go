@@ -132,6 +132,45 @@ func TestSavedFiles(t *testing.T) {
 	if got := strings.Join(strings.Fields(f.output(next)), " "); got != want {
 		t.Errorf("the image has\n%s\nwant\n%s", got, want)
 	}
+
+	// Other nodes get their files from the blob. So does a repair.
+	f.must(os.Truncate(f.storedFile("snapshots/*/fs/opt/old/new"), 0))
+	f.must(f.CheckImage(t.Context(), savedName, runtime.CheckQuick))
+	next.ID = "repaired"
+	if got := strings.Join(strings.Fields(f.output(next)), " "); got != want {
+		t.Errorf("the image's blob has\n%s\nwant\n%s", got, want)
+	}
+}
+
+// TestSaveUnpacksWhileWriting checks that an image's files are the ones that were written along with its layer.
+func TestSaveUnpacksWhileWriting(t *testing.T) {
+	f := newSaveFixture(t, 100)
+	f.importDemo(ociarchive.Options{})
+	f.startOnDisk("once", demoImage)
+	f.shell("once", "echo installed >/first; truncate -s 8M /second")
+
+	// Keep the file open, so that a second copy can't get its inode number.
+	var early *os.File
+	openEarly := func(written int64) {
+		if early == nil && written > 4*mib {
+			found, _ := filepath.Glob(filepath.Join(shared.spawnConfig().Dir, "root/*/snapshots/*/fs/first"))
+			early, _ = os.Open(strings.Join(found, ""))
+		}
+	}
+	_, err := f.Save(t.Context(), runtime.SaveSpec{Container: "once", Base: demoImage, Name: savedName, Progress: openEarly})
+	f.must(err)
+	if early == nil {
+		t.Fatal("nothing was unpacked while the layer was written")
+	}
+	defer early.Close()
+
+	earlyInfo, err := early.Stat()
+	f.must(err)
+	finalInfo, err := os.Stat(f.storedFile("snapshots/*/fs/first"))
+	f.must(err)
+	if !os.SameFile(earlyInfo, finalInfo) {
+		t.Error("the layer was unpacked a second time")
+	}
 }
 
 // TestSaveWithDiscardedLayers checks that a saved image can be copied to an empty host although this host has discarded
@@ -226,6 +265,7 @@ func TestSaveLimits(t *testing.T) {
 	}{
 		{"truncate -s 1000G sparse", "while adding /x/sparse", runtime.ErrNoSpace},
 		{"head -c 4000000 /dev/urandom >random", "member_gib", runtime.ErrNoSpace}, // fits, but not stored and unpacked
+		{"mkdir $(seq 5000)", "member_gib", runtime.ErrNoSpace},                    // a small layer, but 4 KiB each on disk
 		{"n=$(printf %0200d 0); for i in $(seq 30); do mkdir -p a/$n t; mv t/* a/$n 2>/dev/null || true; rmdir t; mv a t; done", "too deeply", runtime.ErrInvalid},
 	} {
 		f.shell("limits", "mkdir /x; cd /x; "+c.script)

@@ -1,6 +1,7 @@
 package imagestore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -30,6 +31,7 @@ const (
 // advance, and containerd doesn't limit it, so diskSpace keeps checking the free space until all layers are unpacked.
 type diskSpace struct {
 	max         int64 // size limit in bytes, from Policy.MaxImport
+	errMax      error // if set, the error for unpacked layers that exceed max
 	archiveLeft int64 // bytes that the rest of an imported archive may still use; starts at max
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
@@ -269,7 +271,7 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 
 	switch {
 	case used.Size > m.max:
-		return m.newLimitError("unpacked image")
+		return cmp.Or(m.errMax, m.newLimitError("unpacked image"))
 	case used.Inodes > maxFiles:
 		return fmt.Errorf("%w: image has too many files (max %d)", runtime.ErrInvalid, int64(maxFiles))
 	}

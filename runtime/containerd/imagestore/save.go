@@ -35,14 +35,18 @@ func (s *Store) AddLayer(
 	var saved runtime.Saved
 	image := images.Image{Name: spec.Name}
 
-	// importForWorkspace calls storeBlobs once it has checked the limits, and then unpacks and names the image.
+	// importForWorkspace calls storeBlobs once it has checked the limits, and then names the image.
 	storeBlobs := func(ctx context.Context, space *importSpace) ([]images.Image, error) {
 		parts, err := s.leaseBase(ctx, base)
 		if err != nil {
 			return nil, s.client.WrapError(err, "read image %s", base.Name)
 		}
 
-		layer, diffID, err := s.storeLayer(ctx, space, write)
+		snapshot, err := s.prepareSnapshot(ctx, parts)
+		if err != nil {
+			return nil, err
+		}
+		layer, diffID, err := s.storeLayer(ctx, space, snapshot.tee(write))
 		if err != nil {
 			return nil, err
 		}
@@ -54,6 +58,10 @@ func (s *Store) AddLayer(
 
 		// The base's compressed layers may have been deleted to save space, so restore them.
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
+			return nil, err
+		}
+
+		if err := snapshot.commit(ctx, parts, diffID); err != nil {
 			return nil, err
 		}
 
@@ -101,7 +109,7 @@ func (s *Store) storeLayer(
 	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
 	uncompressed := digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
-	compressed, err := zstd.NewWriter(buffered, zstd.WithEncoderConcurrency(2))
+	compressed, err := newCompressor(buffered)
 	if err != nil {
 		return ocispec.Descriptor{}, "", err
 	}
@@ -130,6 +138,12 @@ func (s *Store) storeLayer(
 		return layer, "", s.client.WrapError(err, "store layer")
 	}
 	return layer, uncompressed.Digest(), s.leaseBlob(ctx, layer)
+}
+
+// newCompressor returns the encoder for saved layers. For PyTorch's CUDA build, the default level takes almost twice
+// the CPU time and saves only 3 percent, and a second goroutine adds a third.
+func newCompressor(blob io.Writer) (*zstd.Encoder, error) {
+	return zstd.NewWriter(blob, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 }
 
 // blobWriter stores a blob whose size isn't known in advance. It reserves space for each write as it comes.

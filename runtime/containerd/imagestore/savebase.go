@@ -26,9 +26,10 @@ const maxBaseLayers = 126
 
 // baseImage is the image to which a save adds a layer.
 type baseImage struct {
-	config ocispec.Image
-	layers []ocispec.Descriptor
-	files  []mount.Mount // read-only view of all layers combined
+	config   ocispec.Image
+	layers   []ocispec.Descriptor
+	snapshot string        // name of the top layer's snapshot, before any flattening
+	files    []mount.Mount // read-only view of all layers combined
 }
 
 // leaseBase reads an image, and adds its layers and their unpacked files to the containerd lease in ctx. The lease
@@ -53,8 +54,8 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 	}
 
 	// Creating a view of the top layer's snapshot adds the view to the lease, which protects all the snapshots below.
-	parent := identity.ChainID(config.RootFS.DiffIDs).String()
-	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), parent)
+	base.snapshot = identity.ChainID(config.RootFS.DiffIDs).String()
+	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), base.snapshot)
 	return base, err
 }
 

@@ -82,7 +82,7 @@ func (s *Store) importForWorkspace(
 	if err != nil {
 		return nil, err
 	}
-	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this phase unpacks nothing
+	space.unpacked = func() snapshots.Usage { return snapshots.Usage{} } // this space is only for blobs
 
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
