@@ -146,6 +146,7 @@ var areas = []area{
 	{name: "ui", before: []step{jupyterImage}},
 	{name: "training"},
 	{name: "python", before: []step{jupyterImage, script("make python-image")}},
+	{name: "pytorch", before: []step{script("make python-image")}},
 	{name: "services", before: []step{jupyterImage}},
 	{name: "clients", before: []step{jupyterImage}, after: []step{
 		// With BERTH_SPECS, which this area requires, these tests also validate their responses against the specs.
@@ -202,7 +203,7 @@ func isForRaceDetector(t test) bool {
 	if inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" {
 		return true
 	}
-	return t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
+	return t.pkg == "test/e2e" && !inTiers("python", "pytorch", "services")(t)
 }
 
 // tortureAreas are the areas of "make torture": all the usual ones, and two more that take an hour each.
