@@ -5,6 +5,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"berth/cmd/berth/local"
@@ -19,6 +20,9 @@ type Progress struct {
 	last   string // the line currently shown
 	reason string // the reason last passed to ShowState
 	advice string // the advice last printed
+
+	now       func() time.Time
+	printedAt time.Time // when last was printed, if w isn't a terminal
 }
 
 // clearLine is the ANSI sequence that erases the line and moves the cursor to its start.
@@ -26,18 +30,19 @@ const clearLine = "\r\x1b[K"
 
 // NewProgress returns a progress display on w.
 func NewProgress(env local.Env, w io.Writer) *Progress {
-	return &Progress{w: w, IsLive: supportsANSI(env, w)}
+	return &Progress{w: w, IsLive: supportsANSI(env, w), now: time.Now}
 }
 
 // Show writes a line unless it equals the previous line.
 func (p *Progress) Show(line string) {
 	line = words.Sanitize(InLocalTime(line))
-	if line == p.last {
+	if line == p.last || p.isEarlyCount(line) {
 		return
 	}
 
 	p.last = line
 	if !p.IsLive {
+		p.printedAt = p.now()
 		fmt.Fprintln(p.w, line)
 		return
 	}
@@ -47,6 +52,18 @@ func (p *Progress) Show(line string) {
 		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}
 	fmt.Fprint(p.w, clearLine+line)
+}
+
+// countInterval is how often a log shows a byte count that keeps growing.
+const countInterval = 15 * time.Second
+
+// byteCount matches the count in a status such as "saving image (1.2 GiB written)".
+var byteCount = regexp.MustCompile(`[\d.]+ \w*B written`)
+
+// isEarlyCount reports whether line would add nothing to a log but a new byte count, too soon after the last one.
+func (p *Progress) isEarlyCount(line string) bool {
+	sameStatus := byteCount.ReplaceAllString(line, "") == byteCount.ReplaceAllString(p.last, "")
+	return !p.IsLive && sameStatus && p.now().Sub(p.printedAt) < countInterval
 }
 
 // Clear removes the progress line from the terminal.
