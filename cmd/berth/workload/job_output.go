@@ -310,7 +310,9 @@ func (o *jobOutput) close() {
 
 // warn prints a warning if err kept output from being shown. It doesn't interrupt the wait for the job.
 func (o *jobOutput) warn(ctx context.Context, what string, err error) {
-	if err != nil && ctx.Err() == nil {
+	// The server deletes a successful setup, so nothing is wrong if a quick one is already gone.
+	finishedSetup := o.job.Description == setupDescription && model.CodeOf(err) == model.CodeNotFound
+	if err != nil && ctx.Err() == nil && !finishedSetup {
 		o.a.PrintNote("warning: can't stream %s: %s", what, cli.ErrorText(err))
 	}
 }

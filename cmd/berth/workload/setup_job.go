@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -186,7 +185,7 @@ func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, 
 		return err
 	}
 	if err == nil && ended.Desired != model.DesiredDeleted {
-		return explainSetupFailure(ended, whatFailed, waitErr)
+		return explainSetupFailure(ctx, cl, ended, whatFailed, waitErr)
 	}
 
 	// If someone deleted the job instead, there's no image, which the instance's own status then explains.
@@ -232,38 +231,6 @@ func noteSavedSetup(a *cli.App, saved setupcache.CachedSetup) {
 	if len(in.Listed) > 0 {
 		a.PrintNote("It also reruns when you add a directory or a new kind of file in: %s", summarizeNames(in.Listed))
 	}
-}
-
-// settingByReason maps the reason of a run that ran out of a resource to the setup's setting for that resource.
-var settingByReason = map[string]string{
-	model.ReasonOOM:         "memory",
-	model.ReasonChildOOM:    "memory",
-	model.ReasonShmFull:     "memory", // /dev/shm gets half of it
-	model.ReasonPidsLimit:   "cpus",   // the limit on processes grows with them
-	model.ReasonStorageFull: "storage",
-	model.ReasonMaxDuration: "max-duration",
-}
-
-// explainSetupFailure returns the error for a setup job that ended without an image. cause is waitForJob's result.
-func explainSetupFailure(job *model.Instance, whatFailed string, cause error) error {
-	if job.Reason == model.ReasonSaveFailed {
-		return message.Errorf("%s: setup %s", whatFailed, job.Message).
-			Advise("To retry only the save: `berth start %s`", job.Name)
-	}
-
-	detail := stateText(job)
-	if exit, ok := errors.AsType[*cli.ProcessExitError](cause); ok {
-		detail = fmt.Sprintf("exit code %d", exit.Code)
-	} else if cause != nil {
-		detail = cli.ErrorText(cause)
-	}
-	failure := message.Errorf("%s: setup failed (%s)", whatFailed, detail)
-
-	// Suggest more resources only if the job ran out of one. Otherwise its output says what's wrong.
-	if setting, ok := settingByReason[job.Reason]; ok {
-		failure = failure.Advise("To raise the limit, set %s under setup in %s", setting, berthFileName)
-	}
-	return failure.Advise("To see the logs: `berth logs %s`", job.Name)
 }
 
 // isBuilding reports whether an instance is waiting for the job that runs the setup on the current files.
