@@ -38,13 +38,25 @@ func (s *Selection) Tree() setupcache.Tree {
 // maxReadBytes is the most that a function from Readers returns. A larger file is data, not settings.
 const maxReadBytes = 32 << 20
 
-// Readers maps the name of each selected regular file to a function that reads it. The function returns nil if the file
-// can't be read, which the upload will report.
+// Readers maps the name of each selected regular file, or symlink to one, to a function that reads it. The function
+// returns nil if the file can't be read, which the upload will report.
 func (s *Selection) Readers() map[string]func() []byte {
 	readers := map[string]func() []byte{}
+	byFile := map[string]func() []byte{}
 	for _, e := range s.Entries {
 		if e.Info.Mode().IsRegular() {
 			readers[e.Name] = e.read
+			byFile[e.File] = e.read
+		}
+	}
+
+	// A symlink only counts if its target is selected too, so that nothing outside the upload is read.
+	for _, e := range s.Entries {
+		if e.Info.Mode().Type() != fs.ModeSymlink {
+			continue
+		}
+		if target, err := filepath.EvalSymlinks(e.File); err == nil && byFile[target] != nil {
+			readers[e.Name] = byFile[target]
 		}
 	}
 	return readers
