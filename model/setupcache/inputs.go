@@ -64,6 +64,7 @@ func kindOf(name string) fileKind {
 // plot.py next to train.py changes nothing, but the first .cu file does.
 func (in Inputs) Digest(tree Tree) string {
 	s := newSelector(in)
+	tree = s.withoutDocuments(tree)
 	facts := map[string]bool{}
 	addFact := func(format string, args ...any) { facts[fmt.Sprintf(format, args...)] = true }
 
