@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -105,7 +106,11 @@ func (n *createFlags) createOrJoinSetup(
 
 	job, createErr := cl.Instances.Create(ctx, r)
 	if createErr == nil {
-		a.PrintNote("Running the setup in %s with image %s, as job %s", berthFileName, r.Image, job.Name)
+		startsFrom := "with image " + r.Image
+		if job.Setup.IsUpdate() {
+			startsFrom = "to update your last environment"
+		}
+		a.PrintNote("Running the setup in %s %s, as job %s", berthFileName, startsFrom, job.Name)
 		return job, nil
 	}
 	if model.CodeOf(createErr) != model.CodeExists {
@@ -210,9 +215,13 @@ func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, 
 // slowRerun is how long a rerun must take for berth to suggest an incremental setup.
 const slowRerun = time.Minute
 
+// unsafeToRerun matches the commands for which `berth init` leaves out incremental on purpose.
+var unsafeToRerun = regexp.MustCompile(`\benv create\b|\bpoetry install\b`)
+
 // shouldBeIncremental reports whether a setup that took this long would gain from being incremental.
 func (b *setupBuild) shouldBeIncremental(took time.Duration) bool {
-	return b.rerun && b.request.Incremental == nil && took > slowRerun
+	unsafe := unsafeToRerun.MatchString(strings.Join(b.request.Command, "\n"))
+	return b.rerun && b.request.Incremental == nil && !unsafe && took > slowRerun
 }
 
 // noteSavedSetup tells the user about a new setup image, and what will make the setup run again.
@@ -229,7 +238,7 @@ func noteSavedSetup(a *cli.App, saved setupcache.CachedSetup) {
 	triggers := slices.Concat([]string{"its settings"}, in.Patterns, in.Read)
 	a.PrintNote("It reruns when any of these change: %s", summarizeNames(triggers))
 	if len(in.Listed) > 0 {
-		a.PrintNote("It also reruns when you add a directory or a new kind of file in: %s", summarizeNames(in.Listed))
+		a.PrintNote("It may also rerun when you add a directory or a new kind of source file in: %s", summarizeNames(in.Listed))
 	}
 }
 
