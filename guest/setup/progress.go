@@ -9,25 +9,17 @@ import (
 	"berth/model/setupcache"
 )
 
-// progress records how far a setup's scripts got, and when. Comparing its times with a file's change time tells which
-// step wrote the file.
+// progress records how far a setup's scripts got, and when. Comparing its times with a file's change time tells whether
+// the scripts wrote the file, and whether a step did that before it failed.
 type progress struct {
 	started   time.Time
-	stepEnds  []time.Time // one for each finished step
 	succeeded bool
-}
 
-func (p *progress) finished() int { return len(p.stepEnds) }
+	// finished is how many steps succeeded.
+	finished int
 
-// endOf returns when the given number of steps had finished. If that never happened, it returns the current time.
-func (p *progress) endOf(steps int) time.Time {
-	switch {
-	case steps == 0:
-		return p.started
-	case steps > p.finished():
-		return time.Now()
-	}
-	return p.stepEnds[steps-1]
+	// failedStepStarted is only set if the scripts failed.
+	failedStepStarted time.Time
 }
 
 // createStepsDir creates the directory in which each finished step leaves a file that's named after its number.
@@ -55,17 +47,17 @@ func (b *build) finishRootStep() error {
 // readProgress returns the progress of scripts that have ended. The scripts can forge it, but it only affects starting
 // images, which other repositories never use.
 func (b *build) readProgress(started time.Time, succeeded bool) *progress {
-	p := &progress{started: started, succeeded: succeeded}
-	for step := 1; step <= setupcache.CountSteps(b.rootScript, b.script); step++ {
-		info, err := os.Lstat(b.stepFile(step))
-		switch {
-		case err == nil:
-			p.stepEnds = append(p.stepEnds, changeTime(info))
-		case succeeded: // no checkpoint follows the last step, or one that calls exit
-			p.stepEnds = append(p.stepEnds, time.Now())
-		default:
+	if succeeded { // no checkpoint follows the last step, or one that calls exit
+		return &progress{started: started, succeeded: true, finished: setupcache.CountSteps(b.rootScript, b.script)}
+	}
+
+	p := &progress{started: started, failedStepStarted: started}
+	for {
+		info, err := os.Lstat(b.stepFile(p.finished + 1))
+		if err != nil {
 			return p
 		}
+		p.finished++
+		p.failedStepStarted = changeTime(info)
 	}
-	return p
 }

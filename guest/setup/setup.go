@@ -113,14 +113,21 @@ func (b *build) run() error {
 		return fmt.Errorf("copy the uploaded files: %w", err)
 	}
 
-	result, err := b.observeScripts(start)
+	// Record the state of the files before the scripts run. The snapshots stay in memory, out of the scripts' reach.
+	project, err := takeSnapshot(b.projectDir)
 	if err != nil {
 		return err
 	}
+	if err := checkStartingImage(start, project); err != nil {
+		return b.startOver(err)
+	}
 
+	result, err := b.observeScripts(start, project)
+	if err != nil {
+		return err
+	}
 	if err := b.checkUpdate(start, result); err != nil {
-		printNote("%v, so the setup starts over with a clean build", err)
-		return b.writeReport(setupcache.Report{StartOver: true}, &manifest{})
+		return b.startOver(err)
 	}
 
 	next := b.describeAsStartingImage(start, result.steps)
@@ -139,6 +146,12 @@ func (b *build) run() error {
 	return result.scriptErr
 }
 
+// startOver asks the server to discard this update, and to run the setup on its base image.
+func (b *build) startOver(why error) error {
+	printNote("%v, so the setup starts over with a clean build", why)
+	return b.writeReport(setupcache.Report{StartOver: true}, &manifest{})
+}
+
 // scriptResult is what a run of the scripts did.
 type scriptResult struct {
 	// project and data are the two directories as they were before the scripts ran.
@@ -147,6 +160,7 @@ type scriptResult struct {
 	scriptErr error
 	steps     *progress
 	origins   origins
+	packages  packages
 	env       []string // the variables to store in the image
 
 	// inputs holds the files that the scripts used. It's incomplete if trackingErr is set.
@@ -155,12 +169,7 @@ type scriptResult struct {
 }
 
 // observeScripts runs the scripts, and records what they did. The failure of a script is part of the result.
-func (b *build) observeScripts(start *startingImage) (*scriptResult, error) {
-	// Record the state of the files before the scripts run. The snapshots stay in memory, out of the scripts' reach.
-	project, err := takeSnapshot(b.projectDir)
-	if err != nil {
-		return nil, err
-	}
+func (b *build) observeScripts(start *startingImage, project *snapshot) (*scriptResult, error) {
 	data, err := takeSnapshot(b.dataDir())
 	if err != nil {
 		return nil, err
@@ -195,7 +204,10 @@ func (b *build) observeScripts(start *startingImage) (*scriptResult, error) {
 	// Collect the inputs right away, because all later steps read or move the project's files.
 	result.inputs = project.usedInputs(opened)
 	result.steps = b.readProgress(started, result.scriptErr == nil)
-	result.origins = project.readOrigins()
+	if b.mode != "" {
+		result.origins = project.readOrigins()
+		result.packages = b.readPackages(b.pythonPrefixes(start, result.env), b.readInstructions(result))
+	}
 	return result, nil
 }
 

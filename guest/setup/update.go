@@ -15,13 +15,16 @@ import (
 // An update runs all commands of an incremental setup again, on the image that an earlier setup built. This file
 // prepares such a run, and decides whether its result is as good as a clean build.
 
-// These limit how much an update can differ from its starting image.
+// These limit how far updates can get from a clean build.
 const (
-	// An update can add or replace a tenth.
+	// An update can replace a tenth of what setups have installed.
 	maxChangeDivisor = 10
 
 	// It can always replace this much, because the libraries that extensions are compiled against are larger.
 	smallChangeBytes = 10 << 20
+
+	// Each update adds a layer, and the files that it replaces still take up space in the older ones.
+	maxUpdates = 30
 )
 
 // baseline is the part of an incremental setup's manifest that later updates are compared with.
@@ -35,7 +38,11 @@ type baseline struct {
 	// Versions holds the versions of the uploaded files that the setup read, by relative path.
 	Versions map[string]string
 
-	Origins origins
+	// Updates is how many updates have led from a clean build to this image.
+	Updates int
+
+	Origins  origins
+	Packages packages
 }
 
 // startingImage is what an update needs to know about the setup that built its image. It's zero in a clean build.
@@ -121,6 +128,14 @@ func (b *build) linkedEnvironments(start *startingImage) []string {
 	return linked
 }
 
+// checkStartingImage returns an error if it's clear before the scripts run that an update would have to be discarded.
+func checkStartingImage(start *startingImage, project *snapshot) error {
+	if start.Updates >= maxUpdates {
+		return fmt.Errorf("the environment has been updated %d times", start.Updates)
+	}
+	return checkArchives(start, project)
+}
+
 // checkUpdate returns an error if an update must be discarded, because a clean build might end differently.
 func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 	if b.mode != setupcache.ModeUpdate {
@@ -131,15 +146,17 @@ func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 		return err
 	}
 
-	// Steps that the starting image hadn't finished do the same work as in a clean build, so they can add anything.
-	oldStepsEnded := result.steps.endOf(start.FinishedSteps)
-	var kept, added int64
+	// If the scripts failed, they may not have got to a package, or to the file that requests it.
+	if result.scriptErr == nil {
+		if err := result.packages.checkAgainst(start.Packages); err != nil {
+			return err
+		}
+	}
+
+	var kept int64
 	b.walkInstalledFiles(func(size int64, changed time.Time) {
-		switch {
-		case !changed.After(result.steps.started):
+		if !changed.After(result.steps.started) {
 			kept += size
-		case !changed.After(oldStepsEnded):
-			added += size
 		}
 	})
 
@@ -149,13 +166,8 @@ func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 		return fmt.Errorf("the update replaced or removed %s", words.Bytes(replaced))
 	}
 
-	// Updates don't build on each other, so every later one would have to add these files again.
-	if added > max(start.TotalBytes/maxChangeDivisor, smallChangeBytes) {
-		return fmt.Errorf("the update added %s", words.Bytes(added))
-	}
-
 	// For example, "python -m venv" refuses a symlink, and "git clone" refuses an existing directory.
-	failedOldStep := result.scriptErr != nil && result.steps.finished() < start.FinishedSteps
+	failedOldStep := result.scriptErr != nil && result.steps.finished < start.FinishedSteps
 	if failedOldStep && !result.readChangedFiles(start) {
 		return errors.New("a command that worked in a clean build fails in an update")
 	}
@@ -183,17 +195,16 @@ func (r *scriptResult) readVersions() map[string]string {
 
 // describeAsStartingImage returns what the report says about the use of this setup's image as a starting image.
 func (b *build) describeAsStartingImage(start *startingImage, steps *progress) setupcache.StartingImage {
-	// If every update were a starting image, layers would pile up. This way there's at most one for each step.
-	finished := steps.finished()
-	if b.mode == "" || finished <= start.FinishedSteps {
+	// A failed setup is only worth saving if it got further than its starting image.
+	finished := steps.finished
+	if b.mode == "" || (!steps.succeeded && finished <= start.FinishedSteps) {
 		return setupcache.StartingImage{}
 	}
 
 	image := setupcache.StartingImage{FinishedSteps: finished}
 	if !steps.succeeded {
-		failedStepStarted := steps.endOf(finished)
 		b.walkInstalledFiles(func(_ int64, changed time.Time) {
-			image.HasLeftovers = image.HasLeftovers || changed.After(failedStepStarted)
+			image.HasLeftovers = image.HasLeftovers || changed.After(steps.failedStepStarted)
 		})
 	}
 	return image
@@ -201,10 +212,17 @@ func (b *build) describeAsStartingImage(start *startingImage, steps *progress) s
 
 // measureBaseline returns the baseline for a new starting image. Call it after the outputs are saved.
 func (b *build) measureBaseline(start *startingImage, result *scriptResult) baseline {
+	// The starting image's files count too, because a tool needn't read a package that it has already installed.
+	versions := result.readVersions()
+	for name := range start.Versions {
+		versions[name] = result.project.entries[name].version
+	}
+
 	measured := baseline{
-		FinishedSteps: result.steps.finished(),
-		Versions:      result.readVersions(),
+		FinishedSteps: result.steps.finished,
+		Versions:      versions,
 		Origins:       result.origins,
+		Packages:      result.packages,
 	}
 	b.walkInstalledFiles(func(size int64, changed time.Time) {
 		measured.TotalBytes += size
@@ -213,8 +231,9 @@ func (b *build) measureBaseline(start *startingImage, result *scriptResult) base
 		}
 	})
 
-	if b.mode == setupcache.ModeUpdate { // the unchanged files include what the starting image installed
-		measured.BaseBytes = start.BaseBytes
+	if b.mode == setupcache.ModeUpdate {
+		measured.Updates = start.Updates + 1
+		measured.BaseBytes = start.BaseBytes // the unchanged files include what the starting image installed
 	}
 	return measured
 }

@@ -14,6 +14,9 @@ type imageRoot struct {
 	t    *testing.T
 	dir  string
 	mode string
+
+	// changes are made to the project before each upload.
+	changes files
 }
 
 func newImageRoot(t *testing.T) *imageRoot {
@@ -34,6 +37,7 @@ func (root *imageRoot) build(commands ...string) (*build, *setupcache.Report, er
 	}
 
 	b := newBuild(root.t, root.dir, script.String())
+	b.workDir = upload(root.t, root.changes)
 	b.mode = root.mode
 	root.mode = setupcache.ModeUpdate
 	err := b.run()
@@ -58,7 +62,7 @@ func TestUpdateKeepsOnlyEnvironments(t *testing.T) {
 	shell(t, root.dir, "touch updated")
 	_, update, err := root.build(createVenv, install, "test -L .venv")
 	must(t, err)
-	if clean.StartingImage.SharedSteps() != 3 || update.StartingImage.SharedSteps() != 0 || update.StartOver {
+	if clean.StartingImage.SharedSteps() != 3 || update.StartingImage.SharedSteps() != 3 || update.StartOver {
 		t.Errorf("clean build: %+v, update: %+v", clean, update)
 	}
 	if !slices.ContainsFunc(update.Env, func(v string) bool { return strings.HasPrefix(v, "VIRTUAL_ENV=") }) {
@@ -108,16 +112,13 @@ func TestUpdateStartsOver(t *testing.T) {
 		startOver   bool
 		sharedSteps int
 	}{
-		{commands: []string{"truncate -s 100M .venv/package"}},
-		{commands: []string{"truncate -s 1G download"}}, // the next update wouldn't get it anyway
-		{commands: []string{"truncate -s 1G .venv/jax"}, startOver: true},
-		{commands: []string{"truncate -s 1G $ROOT/jax"}, startOver: true},
-		{commands: []string{"truncate -s 1G .venv/jax", "false"}, startOver: true},
-		{commands: []string{"true", "truncate -s 1G .venv/jax"}, sharedSteps: 2},
+		{commands: []string{"truncate -s 1G .venv/jax"}, sharedSteps: 1},
+		{commands: []string{"true", "truncate -s 1G $ROOT/jax"}, sharedSteps: 2},
 
 		// torch is small next to the base image, but not next to what the setup installed.
 		{commands: []string{"truncate -s 101M .venv/torch"}, startOver: true},
 		{commands: []string{"true", "rm .venv/torch"}, startOver: true},
+		{commands: []string{"rm .venv/torch", "false"}, startOver: true},
 
 		{commands: []string{"cat deps.txt; mkdir .venv"}, startOver: true},
 	} {
@@ -195,6 +196,25 @@ func TestUpdateStartsOverForAnotherIndex(t *testing.T) {
 		must(t, err)
 		if report.StartOver != test.startOver {
 			t.Errorf("%s: got %+v", test.command, report)
+		}
+	}
+}
+
+func TestUpdatesDoNotPileUpForever(t *testing.T) {
+	root := newImageRoot(t)
+	b, _, err := root.build("true")
+	must(t, err)
+
+	var built manifest
+	must(t, readJSON(b.manifestPath, &built))
+	built.Updates = maxUpdates - 1
+	must(t, writeJSON(b.manifestPath, built))
+
+	for _, want := range []bool{false, true} {
+		_, report, err := root.build("true")
+		must(t, err)
+		if report.StartOver != want {
+			t.Errorf("got %+v, want StartOver to be %t", report, want)
 		}
 	}
 }

@@ -68,19 +68,19 @@ func (p incrementalProject) run(packages, wantDownloads, wantOutput string, flag
 func TestIncrementalSetup(t *testing.T) {
 	lab := newSetupUser(t).newIncrementalProject("lab")
 
-	// The build that finishes a failed one is the starting image from then on.
+	// A failed build is kept for the next try.
 	lab.setLastCommand("test -e missing")
 	lab.run("torch 20000, exporter 1", "torch exporter", "")
 	lab.run("torch 20000, exporter 1", "", "")
 	lab.setLastCommand("true")
 	lab.run("torch 20000, exporter 1", "", "exporter torch yes")
 
-	// Updates don't build on each other.
+	// An update builds on the last one.
 	lab.run("torch 20000, six 1", "six", "six torch")
-	lab.run("torch 20000, six 1, tqdm 1", "six tqdm", "six torch tqdm")
+	lab.run("torch 20000, six 1, tqdm 1", "tqdm", "six torch tqdm")
 	lab.run("torch 20000, six 1", "", "six torch")
 
-	// A large update is discarded, and the clean build in its place is the next starting image.
+	// An update that replaces a large package is discarded, and the clean build in its place is the next starting image.
 	lab.run("jax 20000, exporter 1", "jax jax exporter", "exporter jax yes")
 	lab.run("jax 20000, six 1", "six", "jax six")
 	lab.run("jax 20000, six 1", "jax six", "jax six", "--rebuild")
