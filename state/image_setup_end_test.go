@@ -156,3 +156,16 @@ func TestRemovingASetupImageNamesTheJobsThatLoseIt(t *testing.T) {
 		t.Errorf("the event doesn't name the job:\n%s", out)
 	}
 }
+
+func TestFailedSetupDoesNotRestartItsDependents(t *testing.T) {
+	w := newWorld(t)
+	w.play("init\nreport n1 facts ready\ncreate s kind=job setup run=rs on=n1")
+	w.play("create job kind=job built-by=s restart=on-failure run=rj\ncreate box built-by=s restart=always run=rb")
+	w.play("report n1 run=rs:failed")
+
+	for _, id := range []string{"job", "box"} {
+		inst := w.store.View().Instance(id)
+		expectEqual(t, id+"'s status", inst.Status, model.StatusFailed)
+		expectEqual(t, id+"'s attempts", inst.Attempts, 1)
+	}
+}

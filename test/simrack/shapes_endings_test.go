@@ -137,6 +137,7 @@ var reasonsWithoutRow = map[string]string{
 	"accompanies another row's reason":                      "gang_job_ended jobs_failed lifetime stopped",
 	"only possible in instances":                            "start_timeout",
 	"corrects the records after a cluster restore":          "adopted restored",
+	"only possible with a setup, which has its own tests":   "save_failed saving_image setup_failed",
 	"only possible in arrays":                               "job_refused",
 	"only possible in gangs":                                "ended_before_launcher gang_not_ready gang_unreachable launcher_ended",
 	"differs from oom_killed only in the agent's diagnosis": "child_oom_killed not_ready pids_limit_reached storage_full",
