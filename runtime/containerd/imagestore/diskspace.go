@@ -1,7 +1,6 @@
 package imagestore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -270,8 +269,10 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	}
 
 	switch {
+	case used.Size > m.max && m.errMax != nil:
+		return m.errMax
 	case used.Size > m.max:
-		return cmp.Or(m.errMax, m.newLimitError("unpacked image"))
+		return m.newLimitError("unpacked image")
 	case used.Inodes > maxFiles:
 		return fmt.Errorf("%w: image has too many files (max %d)", runtime.ErrInvalid, int64(maxFiles))
 	}

@@ -80,7 +80,7 @@ func serverPID(socket string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close()
+	defer conn.Close() //nolint:errcheck // nothing was written
 
 	file, err := conn.File()
 	if err != nil {

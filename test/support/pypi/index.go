@@ -151,12 +151,12 @@ func listenOnOwnNetwork(t *testing.T) net.Listener {
 
 	host, err := netns.Get()
 	check(err)
-	defer host.Close()
+	defer host.Close() //nolint:errcheck // nothing was written
 
 	// netns.New moves this thread into the new namespace. The listener keeps the namespace alive afterward.
 	own, err := netns.New()
 	check(err)
-	defer own.Close()
+	defer own.Close() //nolint:errcheck // nothing was written
 
 	listener, err := linkAndListen(host, device, indexAddress)
 	check(errors.Join(err, netns.Set(host)))
