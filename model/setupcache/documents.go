@@ -11,8 +11,19 @@ import (
 var documentExtensions = setOf(strings.Fields(
 	".md .rst .pdf .tex .ipynb .log .png .jpg .jpeg .gif .svg .csv .tsv .jsonl .parquet .npy .npz .pt .ckpt .safetensors"))
 
+// topLevelExtensions are those of other files that only matter at the top of a project if the setup reads their kind.
+// Elsewhere, a directory's first script can make it a package.
+var topLevelExtensions = setOf([]string{".py", ".sh", ".berthignore"})
+
+// isDocument reports whether a file is one that setups normally have no use for.
+func isDocument(name string) bool {
+	kind := kindOf(name)
+	looseScript := kind.dir == "." && topLevelExtensions[kind.extension] && !hasConventionalName(name)
+	return documentExtensions[kind.extension] || looseScript
+}
+
 // withoutDocuments returns tree without the documents that can't matter to the setup. Nearly every setup lists the
-// project's top directory, if only because Python does, and the first figure or README there shouldn't rerun it.
+// project's top directory, if only because Python does, and the first figure or script there shouldn't rerun it.
 func (s *selector) withoutDocuments(tree Tree) Tree {
 	// A setup may be copying any directory in which it has read a file. At the top, reading a requirements file or a
 	// README is normal, so only source code, or berth's own settings, suggest that.
@@ -24,7 +35,8 @@ func (s *selector) withoutDocuments(tree Tree) Tree {
 		}
 
 		kind := kindOf(name)
-		if !strings.HasPrefix(path.Base(name), "README") { // a package's metadata names it
+		readByName := hasConventionalName(name) || strings.HasPrefix(path.Base(name), "README")
+		if !readByName {
 			readKinds[kind] = true
 		}
 
@@ -36,7 +48,7 @@ func (s *selector) withoutDocuments(tree Tree) Tree {
 
 	matters := func(name string) bool {
 		kind := kindOf(name)
-		if !documentExtensions[kind.extension] || s.isRead(name) || readKinds[kind] || s.isProbed(name) {
+		if !isDocument(name) || s.isRead(name) || readKinds[kind] || s.isProbed(name) {
 			return true
 		}
 		for dir := kind.dir; dir != "."; dir = path.Dir(dir) {

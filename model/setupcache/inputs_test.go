@@ -79,3 +79,13 @@ func TestDocumentsThatRerunASetup(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstScriptOnlyRerunsASetupThatReadsScripts(t *testing.T) {
+	const project = "setup.py install.sh lab/__init__.py"
+	inputs := Inputs{Listed: []string{".", "lab"}, Read: []string{"setup.py", "install.sh"}}
+	for file, want := range map[string]bool{"train.py": false, ".berthignore": false, "patch.sh": true, "lab/a.sh": true} {
+		if reruns := inputs.Digest(treeOf(project+" "+file)) != inputs.Digest(treeOf(project)); reruns != want {
+			t.Errorf("%s: reruns is %t", file, reruns)
+		}
+	}
+}
