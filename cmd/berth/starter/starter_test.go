@@ -85,6 +85,8 @@ func TestToolIsRecognizedByContent(t *testing.T) {
 		{[]string{"pyproject.toml", "[tool.pixi.system-requirements]\ncuda = '12.4'", "setup.py", ""},
 			"pixi", "CONDA_OVERRIDE_CUDA=12.4 "},
 		{[]string{"conda_environment.yaml", conda, "config.yaml", "{{"}, "conda", "-f conda_environment.yaml"},
+		{[]string{"environment.yml", "dependencies: [jax]"}, "conda", "CONDA_OVERRIDE_CUDA=12 conda env create"},
+		{[]string{"environment.yml", "dependencies: [cuda-version=13.0]"}, "conda", "CONDA_OVERRIDE_CUDA=13 "},
 		{[]string{"a.yml", conda, "environment.yml", conda}, "conda", "-f environment.yml"},
 		{[]string{"env_cpu.yml", conda, "env_gpu.yml", conda}, "conda", "-f env_gpu.yml"},
 		{[]string{"env.yml", "dependencies: [{pip: [torch]}]"}, "conda", "-f env.yml"},

@@ -87,11 +87,23 @@ func (p *project) pixiManifest() []byte { return p.read(p.find("pixi.toml", "pyp
 
 func usesConda(p *project) bool { return p.condaFile != "" }
 
+// newerCUDA matches a dependency on CUDA 13 or later, such as cuda-version=13.0, and captures the major version.
+var newerCUDA = regexp.MustCompile(`cuda(?:-version|-?toolkit)? *[=>]* *(1[3-9])\b`)
+
+// condaCUDA returns the CUDA version that conda should assume. Version 12 works with all current drivers.
+func (p *project) condaCUDA() string {
+	if version := newerCUDA.FindSubmatch(p.read(p.condaFile)); version != nil {
+		return string(version[1])
+	}
+	return "12"
+}
+
 // condaSetup isn't incremental, because conda env create refuses to touch an environment that exists.
 func condaSetup(p *project, _ string) Setup {
 	commands := []string{
 		"pip install jupyterlab",
-		"conda env create -q -n project -f " + p.condaFile,
+		// A setup has no GPU, so conda would otherwise choose the CPU builds of PyTorch and JAX.
+		"CONDA_OVERRIDE_CUDA=" + p.condaCUDA() + " conda env create -q -n project -f " + p.condaFile,
 		"conda activate project",
 		"python -m pip install ipykernel",
 	}
