@@ -61,6 +61,13 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 
 		// Deleting the name may be all there was to do, so don't ask a node to remove an image that it doesn't have.
 		holders = slices.DeleteFunc(holders, func(n *model.Node) bool { return !hasReference(n, stored) })
+
+		// A node deletes a setup image by itself once the name is gone, and may get there first.
+		err := removeFromNodes(ctx, v, holders, stored)
+		if name.Setup != nil && model.CodeOf(err) == model.CodeNotFound {
+			return nil, nil
+		}
+		return nil, err
 	}
 	return nil, removeFromNodes(ctx, v, holders, stored)
 }
