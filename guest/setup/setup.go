@@ -140,8 +140,6 @@ func (b *build) run() error {
 		if err := b.saveResult(start, result, next); err != nil {
 			printNote("%v", err)
 		}
-	} else if b.mode == setupcache.ModeUpdate {
-		printNote("the setup ran on top of an earlier one. If its leftovers are the cause, try --rebuild")
 	}
 	return result.scriptErr
 }
