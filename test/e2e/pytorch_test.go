@@ -83,12 +83,12 @@ func TestPyTorchEnvironment(t *testing.T) {
 
 	// Switch to another user, so that the retry has nothing to start from but the failed setup.
 	lab.newUser("ben")
-	lab.writeSetup("python -c 'import typo'")
+	lab.writeSetup(".venv/bin/python -c 'import typo'")
 	failed := lab.measure(func() string { return lab.sh("train", "! berth run --trust -- true") })
 	wantText(t, failed.output, "No module named 'typo'")
 	equal(t, "whether the failed setup downloaded PyTorch", failed.downloaded > largeDownload, true)
 
-	lab.writeSetup("python -c 'import lab'")
+	lab.writeSetup(".venv/bin/python -c 'import lab'")
 	retry := lab.run("test -d .venv/lib/python3.12/site-packages/torch")
 	lab.report("A retry after the last command failed", retry, install, noGoal)
 	equal(t, "setups in the retry", retry.setups, 1)

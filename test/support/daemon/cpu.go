@@ -8,11 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/containerd/cgroups/v3"
 
+	"berth/internal/retry"
 	"berth/runtime/containerd/cgroup"
 )
 
@@ -55,12 +57,36 @@ func (m *CPUMeter) start() error {
 		return err
 	}
 	m.daemon.T.Cleanup(func() {
-		moveErr := moveProcesses(filepath.Join(root, original), cgroup.Host().Processes(m.processes)...)
-		if err := errors.Join(moveErr, os.Remove(dir)); err != nil {
+		// A process can fork while the others are moved, so this may take several tries.
+		var err error
+		retry.Poll(context.Background(), 100*time.Millisecond, 10*time.Second, func() bool {
+			err = removeCgroup(dir, filepath.Join(root, original))
+			return err == nil
+		})
+		if err != nil {
 			m.daemon.T.Errorf("remove the CPU meter's cgroup: %v", err)
 		}
 	})
 	return moveProcesses(dir, os.Getpid(), containerd)
+}
+
+// removeCgroup moves the processes in the cgroup at dir to the one at destination, and removes dir.
+func removeCgroup(dir, destination string) error {
+	list, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+	if err != nil {
+		return err
+	}
+
+	for field := range strings.FieldsSeq(string(list)) {
+		pid, err := strconv.Atoi(field)
+		if err != nil {
+			return err
+		}
+		if err := moveProcesses(destination, pid); err != nil {
+			return err
+		}
+	}
+	return os.Remove(dir)
 }
 
 // moveProcesses moves processes into the cgroup at dir, and skips those that have exited.
