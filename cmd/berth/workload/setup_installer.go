@@ -21,7 +21,7 @@ import (
 // installerChecksum returns a checksum of the settings that an update wouldn't follow. files maps the path of each
 // uploaded file to a function that reads it. script holds the setup's commands.
 func installerChecksum(files map[string]func() []byte, script string) string {
-	requirements := requirementsFiles(files, script)
+	used := usedFiles(files, script)
 
 	sum := sha256.New()
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -33,7 +33,10 @@ func installerChecksum(files map[string]func() []byte, script string) string {
 			settings = []string{string(read())}
 		case base == "pyproject.toml", base == "pixi.toml":
 			settings = manifestSettings(read())
-		case requirements[name]:
+		case used[name] && scriptName.MatchString(base):
+			// A script is more of the setup's commands, and any of its lines could choose an index.
+			settings = []string{string(read())}
+		case used[name]:
 			settings = requirementsSettings(read())
 		}
 
@@ -44,14 +47,32 @@ func installerChecksum(files map[string]func() []byte, script string) string {
 	return fmt.Sprintf("%.16x", sum.Sum(nil))
 }
 
-// requirementsName matches the base name of a requirements file, in a command or in a file that includes it.
-var requirementsName = regexp.MustCompile(`[\w.-]+\.(txt|in|pip|lock)\b`)
+var (
+	// fileName matches the base name of a requirements file or shell script, in a command or in a file that includes it.
+	fileName = regexp.MustCompile(`[\w.-]+\.(txt|in|pip|lock|sh|bash|mk)\b`)
 
-// requirementsFiles returns the paths of the files that script may install from, directly or through other files.
-func requirementsFiles(files map[string]func() []byte, script string) map[string]bool {
+	// scriptName matches the base name of a file that holds commands.
+	scriptName = regexp.MustCompile(`(\.(sh|bash|mk)|[Mm]akefile)$`)
+
+	makeCommand = regexp.MustCompile(`\bmake\b`)
+	commentLine = regexp.MustCompile(`(?m)^\s*#.*`)
+)
+
+// mentionedFiles returns the base names of the requirements files and scripts that text refers to.
+func mentionedFiles(text string) []string {
+	text = commentLine.ReplaceAllString(text, "")
+	names := fileName.FindAllString(text, -1)
+	if makeCommand.MatchString(text) {
+		names = append(names, "GNUmakefile", "makefile", "Makefile")
+	}
+	return names
+}
+
+// usedFiles returns the paths of the files that script may run or install from, directly or through other files.
+func usedFiles(files map[string]func() []byte, script string) map[string]bool {
 	found := map[string]bool{}
 	for texts := []string{script}; len(texts) > 0; texts = texts[1:] {
-		mentioned := requirementsName.FindAllString(texts[0], -1)
+		mentioned := mentionedFiles(texts[0])
 		for name, read := range files {
 			if !found[name] && slices.Contains(mentioned, path.Base(name)) {
 				found[name] = true

@@ -3,7 +3,7 @@ package workload
 import "testing"
 
 func TestInstallerChecksum(t *testing.T) {
-	const script = "cd lab && uv pip install -r requirements.txt"
+	const script = "cd lab && uv pip install -r requirements.txt && sh tools/install.sh && make deps"
 	for _, c := range []struct {
 		file, before, after string
 		needsCleanBuild     bool
@@ -14,6 +14,12 @@ func TestInstallerChecksum(t *testing.T) {
 		{"lab/requirements.txt", "setuptools<60", "", true},
 		{"gpu.txt", "", "--extra-index-url https://a", true},
 		{"notes.txt", "", "-i https://a", false},
+		{"tools/install.sh", "uv sync --python 3.11", "uv sync", true},
+		{"nested.bash", "export UV_INDEX=https://a", "", true},
+		{"extra.txt", "-i https://a", "", true},
+		{"extra.txt", "a", "b", false},
+		{"Makefile", "deps: ; uv sync --index https://a", "deps: ; uv sync", true},
+		{"train.sh", "python train.py", "python train.py --lr 1", false},
 		{".python-version", "3.11", "", true},
 		{"uv.toml", "", "index-url = 'https://a'", true},
 		{"pyproject.toml", "project.dependencies = ['a']", "project.dependencies = ['b']\n[tool.ruff]", false},
@@ -28,6 +34,7 @@ func TestInstallerChecksum(t *testing.T) {
 		checksumWith := func(text string) string {
 			files := map[string]func() []byte{
 				"requirements.txt": func() []byte { return []byte("-r gpu.txt\n-r requirements.txt") },
+				"install.sh":       func() []byte { return []byte("# see train.sh\n. nested.bash; pip install -r extra.txt") },
 				c.file:             func() []byte { return []byte(text) },
 			}
 			return installerChecksum(files, script)
