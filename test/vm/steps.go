@@ -37,6 +37,7 @@ var steps = []step[*hostTest]{
 	{"the container can open its own GPU and no other GPU", checkDevices},
 	{"systemctl daemon-reload changes no device and no limit of the container", daemonReload},
 	{"a run that exceeds its memory limit is killed with the reason", outOfMemory},
+	{"an image that berthd saves from inside its unit has the owners, modes and deletions", saveImage},
 	{"the unit lets berthd confine e2fsck, which repairs a volume", repairVolume},
 	{"volumes in use are copied exactly, and a missed write is noticed", copyRunningDisks},
 	{"the watchdog restarts a hanging berthd, and the container continues", watchdog},
