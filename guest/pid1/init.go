@@ -128,6 +128,9 @@ type containerInit struct {
 	// plan decides which process gets which signal next. It's nil until the container starts stopping.
 	plan *stopPlan
 
+	// pauser pauses the processes that plan asks for.
+	pauser pauser
+
 	// killAt is when init stops waiting for the processes that the command left behind. It's zero after SIGTERM,
 	// because then berth's node agent decides when to kill the container.
 	killAt time.Time
@@ -135,6 +138,9 @@ type containerInit struct {
 
 // run handles signals until the container can exit, and returns its exit code.
 func (c *containerInit) run(signals <-chan os.Signal) int {
+	goruntime.LockOSThread() // for c.pauser
+	defer goruntime.UnlockOSThread()
+
 	var ticks <-chan time.Time // nil until the container starts stopping
 	for {
 		select {
@@ -219,9 +225,14 @@ func (c *containerInit) stopProcesses() (done bool) {
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
 
-	for _, due := range c.plan.next(live, time.Now()) {
+	// A launcher is paused before its ranks can exit, and has its own signal waiting when it resumes.
+	signals := c.plan.next(live, time.Now())
+	c.pauser.pause(c.plan.paused)
+	for _, due := range signals {
 		_ = unix.Kill(due.pid, due.signal) // fails if the process just exited
 	}
+	c.pauser.resumeAllBut(c.plan.paused)
+
 	return !c.killAt.IsZero() && time.Now().After(c.killAt)
 }
 
@@ -284,6 +295,8 @@ func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 		if pid == 0 {
 			return true
 		}
-		record(pid, status)
+		if !status.Stopped() { // wait4 also reports the processes that pauser stops
+			record(pid, status)
+		}
 	}
 }

@@ -29,6 +29,9 @@ type process struct {
 	// has a handler for it, or else SIGTERM. It's 0 if the process handles neither.
 	handled unix.Signal
 
+	// underTorchrun is true for the ranks that torchrun started, and for their descendants.
+	underTorchrun bool
+
 	ignoresTerm  bool
 	readsPipe    bool // the standard input is a pipe
 	isBackground bool // ignores SIGINT or SIGQUIT, like a background job of a shell without job control
@@ -81,6 +84,9 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	}
 	p.readSignals(string(status), stop)
 
+	environment, _ := os.ReadFile(dir + "environ") // fails for processes of other users
+	p.readEnvironment(string(environment))
+
 	input, _ := os.Readlink(dir + "fd/0") // fails for processes of other users
 	p.readsPipe = strings.HasPrefix(input, "pipe:")
 	return p, nil
@@ -126,4 +132,9 @@ func (p *process) readCommand(command string) {
 	// Inside a container, the berth-helper binary is named "helper".
 	helperSession := name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
 	p.isSessionServer = strings.HasPrefix(name, "sshd") || helperSession
+}
+
+// readEnvironment sets p.underTorchrun from environment, which is the content of /proc/PID/environ.
+func (p *process) readEnvironment(environment string) {
+	p.underTorchrun = strings.Contains("\x00"+environment, "\x00TORCHELASTIC_RUN_ID=")
 }

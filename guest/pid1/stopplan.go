@@ -14,8 +14,9 @@ import (
 // There are three steps:
 //
 //  1. The topmost programs are sent their signal, once. Their descendants normally aren't, because a launcher such as
-//     torchrun forwards the signal, and a program that's saving its work still needs its children. Their ancestors are
-//     suspended. All other processes keep running, since they may be the other end of a pipe. See signalTree.
+//     mpirun forwards the signal, and a program that's saving its work still needs its children. Their ancestors are
+//     suspended. All other processes keep running, since they may be the other end of a pipe. See signalTree, and
+//     torchrun.go for a launcher that can't be trusted with the signal.
 //  2. Once only shells are left of those programs, the shells' foreground jobs are sent SIGTERM. That's because a
 //     shell can only run its handler (a trap) after its foreground job has exited.
 //  3. Once the shells have exited too, the remaining processes are sent SIGTERM.
@@ -30,6 +31,7 @@ type stopPlan struct {
 	suspended      startTimes      // processes that were sent SIGSTOP
 	foregroundJobs startTimes      // foreground jobs of the shells in signaled
 	terminated     startTimes      // processes that were sent SIGTERM in step 2 or 3
+	paused         startTimes      // torchrun processes that init must keep paused, because their ranks are saving
 
 	// programsEnded is when step 1 finished, or zero until then.
 	programsEnded time.Time
@@ -63,6 +65,7 @@ func newStopPlan() *stopPlan {
 		suspended:      startTimes{},
 		foregroundJobs: startTimes{},
 		terminated:     startTimes{},
+		paused:         startTimes{},
 	}
 }
 
@@ -80,6 +83,7 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 
 	// Step 1, which lasts while programs other than shells are still saving their work.
 	r.signalTrees(roots)
+	r.resumeTorchrun(live)
 	nonShellsRunning, shellsRunning := s.signaledRunning(live)
 	if nonShellsRunning {
 		s.programsEnded = time.Time{}
@@ -172,14 +176,21 @@ func (r *stopRound) signalTree(p *process) (running bool) {
 		return true
 	}
 
-	// Suspend p while its descendants save their work, so that it doesn't go on to its next command.
 	running = r.signalTrees(r.children[p.pid])
-	killedBySIGTERM := !isProgram && !p.ignoresTerm
-	if running && killedBySIGTERM && !r.suspended.has(p) {
+	if running {
+		r.suspend(p)
+	}
+	return running
+}
+
+// suspend keeps p from going on to its next command while its descendants save their work. That only applies to a
+// process that SIGTERM would have killed.
+func (r *stopRound) suspend(p *process) {
+	killedBySIGTERM := p.handled == 0 && !p.ignoresTerm
+	if killedBySIGTERM && !r.suspended.has(p) {
 		r.suspended.add(p)
 		r.send(p, unix.SIGSTOP)
 	}
-	return running
 }
 
 // signalAfterDescendants signals the program p, unless it has descendants that must exit first. In that case it signals
@@ -194,14 +205,20 @@ func (r *stopRound) signalAfterDescendants(p *process) {
 	r.signal(p)
 }
 
-// signalPastLauncher handles a process p that can't forward the custom stop signal, because it has no handler for it.
-// It signals the descendants of p that do have one, and reports whether any of them is still running.
+// signalPastLauncher signals the descendants of p that wouldn't get the stop signal properly by way of p, and reports
+// whether any of them is still running. Those are torchrun's ranks, and the programs that handle a custom stop signal
+// which p can't forward, because it has no handler for it.
 func (r *stopRound) signalPastLauncher(p *process) (running bool) {
+	if r.isTorchrun(p) {
+		return r.signalRanks(p)
+	}
 	if p.handlesCustomSignal() {
 		return false
 	}
+
 	for _, child := range r.children[p.pid] {
-		if child.handlesCustomSignal() {
+		// Python removes its handlers before it exits, so a signaled program may no longer have one.
+		if r.isSignaled(child) || child.handlesCustomSignal() {
 			running = r.signalTree(child) || running
 		} else {
 			running = r.signalPastLauncher(child) || running
