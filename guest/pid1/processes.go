@@ -31,6 +31,8 @@ type process struct {
 
 	// underTorchrun is true for the ranks that torchrun started, and for their descendants.
 	underTorchrun bool
+	// localRank is the value of $LOCAL_RANK at the start of the process, or empty if it had none.
+	localRank string
 
 	ignoresTerm  bool
 	readsPipe    bool // the standard input is a pipe
@@ -134,7 +136,14 @@ func (p *process) readCommand(command string) {
 	p.isSessionServer = strings.HasPrefix(name, "sshd") || helperSession
 }
 
-// readEnvironment sets p.underTorchrun from environment, which is the content of /proc/PID/environ.
+// readEnvironment sets p.underTorchrun and p.localRank from environment, which is the content of /proc/PID/environ.
 func (p *process) readEnvironment(environment string) {
-	p.underTorchrun = strings.Contains("\x00"+environment, "\x00TORCHELASTIC_RUN_ID=")
+	for variable := range strings.SplitSeq(environment, "\x00") {
+		switch name, value, _ := strings.Cut(variable, "="); name {
+		case "TORCHELASTIC_RUN_ID":
+			p.underTorchrun = true
+		case "LOCAL_RANK":
+			p.localRank = value
+		}
+	}
 }

@@ -16,7 +16,7 @@ import (
 //  1. The topmost programs are sent their signal, once. Their descendants normally aren't, because a launcher such as
 //     mpirun forwards the signal, and a program that's saving its work still needs its children. Their ancestors are
 //     suspended. All other processes keep running, since they may be the other end of a pipe. See signalTree, and
-//     torchrun.go for a launcher that can't be trusted with the signal.
+//     torchrun.go and lightning.go for the launchers that need special care.
 //  2. Once only shells are left of those programs, the shells' foreground jobs are sent SIGTERM. That's because a
 //     shell can only run its handler (a trap) after its foreground job has exited.
 //  3. Once the shells have exited too, the remaining processes are sent SIGTERM.
@@ -253,6 +253,7 @@ func (r *stopRound) signal(p *process) {
 	r.signaled[p.pid] = *p
 	r.send(p, p.handled)
 	if !p.isShell {
+		r.expectForwarding(p)
 		return
 	}
 	for _, child := range r.children[p.pid] {

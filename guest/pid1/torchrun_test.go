@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The process trees in this file are those of PyTorch 2.13, Accelerate 1.13 and Lightning 2.6. torchrun has a handler
-// for SIGTERM, and so has each of a data loader's workers. test/training runs the real programs.
+// The process trees in this file are those of PyTorch 2.13 and Accelerate 1.13. torchrun has a handler for SIGTERM,
+// and so has each of a data loader's workers. test/training runs the real programs.
 
 func inRank(p process) process {
 	p.underTorchrun = true
