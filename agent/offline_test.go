@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -54,4 +55,28 @@ func TestCrashDuringLocalRestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAttemptVariableCountsLocalRestarts(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		d := h.startRun(t, func(a *model.Assignment) {
+			a.Attempt = 3
+			a.RestartPolicy = &model.RestartPolicy{Mode: model.RestartAlways}
+		})
+		defer d.stop(t)
+
+		h.cluster.configure(func() { h.cluster.deaf = true })
+		h.Exit("run-1", 1)
+		advance(time.Minute)
+
+		created := h.createdSpecs()
+		if len(created) != 2 {
+			t.Fatalf("created %d containers, want 2", len(created))
+		}
+		for i, want := range []string{"BERTH_ATTEMPT=3", "BERTH_ATTEMPT=4"} {
+			if !slices.Contains(created[i].Env, want) {
+				t.Errorf("container %d lacks %s: %q", i, want, created[i].Env)
+			}
+		}
+	})
 }

@@ -110,6 +110,7 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 	resources := r.progress.resources
 	resources.NoticeDir = a.noticeDir(r.run)
 	resources.AvoidsDirectCopies = a.devices.MustAvoidDirectCopies(containerspec.UUIDs(in.assignment.Devices))
+	resources.LocalRestarts = r.progress.lifecycle.Restarts.Total
 
 	spec := containerspec.New(in.clusterID, r.progress.image, a.LogPath(r.run), in.assignment, resources)
 	spec.OwnCores = true

@@ -26,6 +26,9 @@ type Assignment struct {
 	Spec       RunSpec            `json:"spec"`
 	Volume     *AssignedVolume    `json:"volume,omitempty"`
 
+	// Attempt is the run's number among those of its instance, starting at 1.
+	Attempt int `json:"attempt,omitempty"`
+
 	// Secrets are in plaintext. The server that sends the assignment decrypts them.
 	Secrets map[string]Secret `json:"-"`
 	// Login holds the credentials for the image's registry, also in plaintext.

@@ -53,6 +53,13 @@ func TestAssignmentOfGangRank(t *testing.T) {
 	}
 }
 
+func TestAssignmentHasAttempt(t *testing.T) {
+	c := newClusterWithGang(t)
+	if got := assignments(t, c.server("node-2"), gpu.Epoch{}).Upsert[0].Attempt; got != 1 {
+		t.Errorf("the attempt is %d, want 1", got)
+	}
+}
+
 // The report of the last rank reaches the nodes of all ranks, whichever server they ask.
 func TestEndOfGangWaitReachesAllNodes(t *testing.T) {
 	c := newClusterWithGang(t)
