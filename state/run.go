@@ -339,7 +339,7 @@ func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 		t.countDenial(n.Workspace, code)
 	}
 
-	canTimeOut := denied && n.Kind == model.KindInteractive && !t.replacesPreemptedRun(n)
+	canTimeOut := denied && n.Kind == model.KindInteractive && !ReplacesPreemptedRun(t, n)
 	if !canTimeOut {
 		n.ExpiresAt = time.Time{}
 		return
@@ -349,10 +349,10 @@ func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 	}
 }
 
-// replacesPreemptedRun reports whether a pending run is queued because the previous run was stopped to make way for
+// ReplacesPreemptedRun reports whether a pending run is queued because the previous run was stopped to make way for
 // other work. Such a run has no start timeout, because its owner was promised that it would resume.
-func (t runRules) replacesPreemptedRun(run *model.Run) bool {
-	previous := runs.Get(t, "id", run.Replaces)
+func ReplacesPreemptedRun(in memdb.Reader, run *model.Run) bool {
+	previous := runs.Get(in, "id", run.Replaces)
 	// Only an automatic restart has CountedForMonth set while it's pending. Any other run is a new start.
 	if !run.CountedForMonth || previous == nil {
 		return false

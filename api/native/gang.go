@@ -85,6 +85,7 @@ func addRank(gang, rank *model.Instance) {
 	gang.Cost += rank.Cost
 	gang.CostRate += rank.CostRate
 	gang.Borrowed = gang.Borrowed || rank.Borrowed
+	gang.Preempted = gang.Preempted || rank.Preempted
 	gang.InTheWay = cmp.Or(gang.InTheWay, rank.InTheWay)
 	gang.MayBeRunningOn = cmp.Or(gang.MayBeRunningOn, rank.MayBeRunningOn)
 

@@ -117,6 +117,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	inst.LatestRun = run.Summary()
 	inst.InTheWay = state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Borrowed = state.IsBorrowed(v.View, run)
+	inst.Preempted = run.Phase == model.PhasePending && state.ReplacesPreemptedRun(v.View, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
 	}

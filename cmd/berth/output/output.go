@@ -132,6 +132,9 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 	columns := view.Columns
 	if p.Format != "wide" {
 		isHidden := func(c Column[T]) bool {
+			if c.IsNotable != nil && !isStream {
+				return !slices.ContainsFunc(items, func(item T) bool { return c.IsNotable(&item) })
+			}
 			if c.Wide {
 				return true
 			}

@@ -17,6 +17,8 @@ type Column[T any] struct {
 	Wide  bool // shown only with -o wide
 	// IsRare hides the column unless a row has a value for it, or the format is -o wide.
 	IsRare bool
+	// IsNotable, if set, shows a Wide column in the narrow table too, provided that it's true for one of the rows.
+	IsNotable func(*T) bool
 	// HasAdvice marks cells that are berth's own messages, which may suggest commands.
 	HasAdvice bool
 	// IsVerbatim marks user data, such as file names. In all other cells, times are converted to the user's time zone.

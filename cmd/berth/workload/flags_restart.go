@@ -15,7 +15,8 @@ import (
 const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), on-failure or always; :N limits the restarts, " +
 	"e.g. on-failure:3. Add ,on-unreachable:15m or ,on-gpu-fault to move off a bad node or GPU, " +
 	"or ,on-timeout:5 to requeue a job at its max duration (:never to disable). " +
-	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs"
+	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs. " +
+	"To resume training where it stopped, see docs/users/restarts.md#resume-after-a-restart"
 
 // noFaultPolicy overrides any on-gpu-fault policy that would be inherited from the template or the existing instance.
 // With this value, the workspace or node decides what happens on a GPU fault.

@@ -31,7 +31,7 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 	}
 
 	return []output.Column[model.Instance]{
-		{Title: "ATTEMPT", Wide: true, Cell: attemptText},
+		{Title: "ATTEMPT", Wide: true, Cell: attemptText, IsNotable: isRestartedJob},
 		{Title: "EXIT", Wide: l.Current, Cell: ofRun(exitText)},
 		{Title: "GPUS", Cell: gpusCell},
 		{Title: "COST", Wide: l.Current, Cell: totalCostText},
@@ -112,6 +112,9 @@ func reasonText(i *model.Instance) string {
 	}
 	if i.JobArray != nil {
 		return arrayReasonText(i)
+	}
+	if i.Preempted {
+		return "preempted"
 	}
 	if run := i.LatestRun; run != nil && run.PullPercent != nil {
 		return fmt.Sprintf("%s %d%%", words.Reason(i.Reason), *run.PullPercent)

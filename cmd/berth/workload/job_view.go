@@ -32,6 +32,9 @@ func attemptText(j *model.Instance) string {
 	return text
 }
 
+// isRestartedJob reports whether i is a job that's past its first attempt. For a notebook, that would be no news.
+func isRestartedJob(i *model.Instance) bool { return i.Kind == model.KindJob && i.Attempts > 1 }
+
 // retriesLeft returns how many more restarts the restart policy allows.
 func retriesLeft(j *model.Instance) int {
 	left := j.RestartPolicy.MaxRestarts

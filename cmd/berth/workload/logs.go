@@ -21,7 +21,8 @@ func logsCommand(a *cli.App) *cobra.Command {
 		Use:   "logs INSTANCE",
 		Short: "Show the logs of an instance or job",
 		Long: `Show the logs of an instance or job. You get the latest run unless you pass --previous
-or --run. Logs of finished runs are available as long as their node keeps them.
+or --run. While a restart is waiting to start, you get the run before it. Logs of
+finished runs are available as long as their node keeps them.
 
 -f waits for a queued run to start, and follows it across restarts and preemptions.
 For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or [3-1].`,
@@ -97,6 +98,17 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		}
 	}
 
+	if !o.Previous && o.Run == "" {
+		earlier, err := runBeforeRestart(ctx, cl, inst)
+		if err != nil {
+			return err
+		}
+		if earlier != nil {
+			a.PrintNote("%s: showing attempt %d, because attempt %d hasn't started", inst.Name, earlier.Attempt, inst.Attempts)
+			o.Run = earlier.ID
+		}
+	}
+
 	switch {
 	case inst.HasParts():
 		return printMergedLogs(ctx, a, cl, inst, o)
@@ -104,6 +116,29 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return cl.FollowLogs(ctx, ref, o, a.Stdout)
 	}
 	return cl.Logs(ctx, ref, o, a.Stdout)
+}
+
+// runBeforeRestart returns the last run of inst that started, if the latest attempt can't have any output yet.
+// Otherwise it returns nil, as it does for an array, whose tasks have attempts of their own.
+func runBeforeRestart(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Run, error) {
+	latest := inst.LatestRun
+	if latest == nil || latest.Attempt == 1 || !latest.StartedAt.IsZero() {
+		return nil, nil
+	}
+	if latest.Phase.IsTerminal() && latest.Node != "" {
+		return nil, nil // its log may say why it failed to start
+	}
+
+	runs, err := startedRuns(ctx, cl, inst, client.ListOptions{})
+	if err != nil || len(runs) == 0 {
+		return nil, err
+	}
+
+	last := &runs[len(runs)-1]
+	if last.Attempt >= latest.Attempt {
+		return nil, nil
+	}
+	return last, nil
 }
 
 func isUnfinished(inst *model.Instance) bool {
@@ -131,6 +166,9 @@ func followLogs(
 	// An array, or a task that's waiting for its next run, has no current run, so start with the next attempt.
 	if inst.Run == "" {
 		out.firstAttempt++
+	}
+	if job.Preempted { // show how far it got, since the wait can be long
+		out.firstAttempt--
 	}
 	if out.lines != nil {
 		out.lines.ShowsTimes = o.Timestamps

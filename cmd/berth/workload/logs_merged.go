@@ -133,8 +133,5 @@ func noOutputError(job *model.Instance, wantsPrevious bool) error {
 	if isUnfinished(job) {
 		err = err.Advise("To wait for output: `berth logs -f %s`", job.Name)
 	}
-	if job.Attempts > 1 {
-		err = err.Advise("To see the previous attempt: `berth logs %s --previous`", job.Name)
-	}
 	return err
 }
