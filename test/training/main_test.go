@@ -1,4 +1,5 @@
-// Package training runs the examples in docs/users/gangs.md with the real frameworks across multiple nodes.
+// Package training runs real training frameworks: their own quick starts, the docs' ways to save and resume, and the
+// examples in docs/users/gangs.md across multiple nodes.
 package training
 
 import (
@@ -38,6 +39,9 @@ type lab struct {
 	scratch string // directory of the share on this machine
 
 	torchFlags, rayFlags []string // give a job the programs of torchPackages and rayPackages
+
+	// trainerFlags are like torchFlags, but add trainerPackages and the pretrained model.
+	trainerFlags []string
 }
 
 func newLab(t *testing.T) *lab {
@@ -66,6 +70,7 @@ func newLab(t *testing.T) *lab {
 	l.scratch, err = rack.AddShare(ctx, "scratch")
 	l.must(err)
 	l.torchFlags, l.rayFlags = l.sharePackages("torch", torchPackages), l.sharePackages("ray", rayPackages)
+	l.shareTrainers()
 	l.must(rack.FormCluster(ctx, 1))
 	l.must(rack.WaitNodes(ctx, len(rack.Hosts)))
 	l.berth("image", "import", archive, "--nodes", "all")
@@ -83,7 +88,10 @@ func (l *lab) sharePackages(share string, packages []string) []string {
 	return []string{"--share", share + ":" + prefix, "--env", "PATH=" + prefix + "/bin:/usr/bin:/bin"}
 }
 
-// acceptShares fails until all hosts offer the three shares. A worker may report its shares after the acceptance of its GPUs.
+// shareCount is the number of shares on each host: scratch, torch, ray, trainers and models.
+const shareCount = 5
+
+// acceptShares fails until all hosts offer all shares. A worker may report its shares after the acceptance of its GPUs.
 func (l *lab) acceptShares(ctx context.Context) error {
 	shares, err := l.server().Client().Shares.List(ctx, client.ListOptions{})
 	if err != nil {
@@ -94,7 +102,7 @@ func (l *lab) acceptShares(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(shares.Items) < 3*len(l.rack.Hosts) || slices.ContainsFunc(shares.Items, hasProblem) {
+	if len(shares.Items) < shareCount*len(l.rack.Hosts) || slices.ContainsFunc(shares.Items, hasProblem) {
 		return fmt.Errorf("the shares are %+v", shares.Items)
 	}
 	return nil

@@ -28,6 +28,9 @@ func TestTraining(t *testing.T) {
 	l.within("plain PyTorch", testPlainPyTorch)
 	l.within("Lightning", testLightning)
 	l.within("accelerate", testAccelerate)
+	l.within("quick starts", testQuickStarts)
+	l.within("save on SIGTERM", testSaveOnSIGTERM)
+	l.within("resume", testResume)
 	l.within("torchrun", testLostHost)
 }
 

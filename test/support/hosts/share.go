@@ -18,7 +18,7 @@ func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 	image := filepath.Join(r.dir, "share.img")
 	commands := [][]string{
 		{"mkdir", dir},
-		{"/usr/sbin/mkfs.ext4", "-q", image, "64M"},
+		{"/usr/sbin/mkfs.ext4", "-q", image, "1G"},
 		{"mount", "-o", "loop,nosuid", image, dir},
 	}
 	for _, command := range commands {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,6 +26,27 @@ func Bin(t *testing.T, dir string, packages ...string) string {
 		t.Fatal(err)
 	}
 
+	venv := install(t, dir, python, nil, append([]string{"--no-compile"}, packages...))
+	return filepath.Join(venv, "bin")
+}
+
+// Additions installs packages for the Python of a conda environment, without changing the environment or installing
+// what it already has. It returns the directory to put in PYTHONPATH.
+func Additions(t *testing.T, dir, prefix string, packages ...string) string {
+	t.Helper()
+	venv := install(t, dir, prefix, []string{"--system-site-packages"}, packages)
+
+	found, err := filepath.Glob(filepath.Join(venv, "lib/python*/site-packages"))
+	if err != nil || len(found) != 1 {
+		t.Fatalf("want one site-packages directory in %s, found %q (%v)", venv, found, err)
+	}
+	return found[0]
+}
+
+// install returns a virtual environment with packages, based on the Python in a conda prefix. venvFlags are passed to
+// "python -m venv", and packages may start with flags for pip.
+func install(t *testing.T, dir, prefix string, venvFlags, packages []string) string {
+	t.Helper()
 	run := func(program string, args ...string) error {
 		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 		if err != nil {
@@ -33,15 +55,17 @@ func Bin(t *testing.T, dir string, packages ...string) string {
 		return nil
 	}
 
-	venv, err := installed.Once(filepath.Join(dir, "pypi"), packages, func(venv string) error {
-		if err := run(filepath.Join(python, "bin/python"), "-m", "venv", venv); err != nil {
+	key := append([]string{prefix}, packages...)
+	venv, err := installed.Once(filepath.Join(dir, "pypi"), key, func(venv string) error {
+		venvArgs := slices.Concat([]string{"-m", "venv"}, venvFlags, []string{venv})
+		if err := run(filepath.Join(prefix, "bin/python"), venvArgs...); err != nil {
 			return err
 		}
-		args := append([]string{"install", "--no-compile", "--disable-pip-version-check"}, packages...)
+		args := append([]string{"install", "--disable-pip-version-check"}, packages...)
 		return run(filepath.Join(venv, "bin/pip"), args...)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return filepath.Join(venv, "bin")
+	return venv
 }
