@@ -31,7 +31,8 @@ type resumeCase struct {
 	script  string
 	code    string // the docs' code that starts the training
 	command string
-	ranks   int // the number of training processes
+	model   string // a pattern for the trained model among the results
+	ranks   int    // the number of training processes
 	gang    bool
 
 	// savesOnStop is set if the script saves when it's preempted, and so may only lose the step that it was in.
@@ -49,20 +50,28 @@ func testResume(l *lab) {
 		{
 			job: "hugging-face", script: "hugging_face.py", code: huggingFace, ranks: 1, savesOnStop: true,
 			command: run + "python train.py --output_dir out --enable_jit_checkpoint",
+			model:   "model/model.safetensors",
 		},
 		{
 			job: "hugging-face-gang", script: "hugging_face.py", code: huggingFace, ranks: 4, gang: true,
 			command: strings.TrimSpace(guide.Example(l.T, huggingFaceRecipe, "--gang 2")) + " --enable_jit_checkpoint",
+			model:   "model/model.safetensors",
 		},
 		{
 			job: "lightning", script: "lightning_model.py", code: lightning, ranks: 1, savesOnStop: true,
 			command: run + "python train.py 1",
+			model:   "lightning_logs/version_2/checkpoints/*.ckpt",
 		},
 		{
 			job: "lightning-ddp", script: "lightning_model.py", code: lightning, ranks: 2,
 			command: run + "python train.py 2",
+			model:   "lightning_logs/version_2/checkpoints/*.ckpt",
 		},
-		{job: "keras", script: "keras_model.py", code: keras, ranks: 1, command: run + "python train.py"},
+		{
+			job: "keras", script: "keras_model.py", code: keras, ranks: 1,
+			command: run + "python train.py",
+			model:   "model.keras",
+		},
 	} {
 		l.within(c.job, func(l *lab) { checkResume(l, c) })
 	}
@@ -113,6 +122,8 @@ func checkResume(l *lab, c resumeCase) {
 	if again := l.startStep(output, 3, c.ranks); again != resumedAt {
 		l.Errorf("resumed at step %d after the torn checkpoint, want %d:\n%s", again, resumedAt, output)
 	}
+
+	l.wantOutputs(containers[0], c.model)
 }
 
 // preempt takes the GPUs of one of a job's containers for a moment, and checks that its logs are still shown.
