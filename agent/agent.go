@@ -244,7 +244,7 @@ func (a *Agent) initComponents() {
 		Pulled:      func() { a.collector.DiscardLayers() },
 	})
 
-	a.results = results.New(a.LogPath)
+	a.results = results.New(a.LogPath, a.reportStartOver)
 	a.Service = images.NewService(a.images)
 	a.collector = a.newCollector()
 	a.files = a.newFileContainers()

@@ -45,6 +45,7 @@ type fakeCluster struct {
 	expired    []string             // reported as deleted
 	heartbeats []model.Heartbeat
 	errors     []model.RunProgramError
+	startOvers []model.RunStartOver
 	volumes    []model.VolumeReport  // all reports of volumes
 	health     []model.DeviceHealth  // all changes of the health of devices
 	history    []string              // "<run> <phase>" and "<run> release <device>", as recorded
@@ -224,6 +225,7 @@ func (c *fakeCluster) report(report model.Report) error {
 			c.release(release)
 		}
 		c.errors = append(c.errors, report.ProgramErrors...)
+		c.startOvers = append(c.startOvers, report.StartOvers...)
 		c.volumes = append(c.volumes, report.Volumes...)
 		for _, run := range report.Expired {
 			c.expired = append(c.expired, run)

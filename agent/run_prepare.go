@@ -141,6 +141,7 @@ func (p *preparer) prepareDisk(
 	if f := p.provideUpload(ctx, image, resources); f != nil {
 		return f
 	}
+	p.beginMetrics(ctx, resources)
 	return p.fetchInputs(ctx, image, resources, inputBytes)
 }
 

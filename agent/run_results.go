@@ -20,27 +20,41 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 	if err := (nodeRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return nil, err
 	}
+
+	volumeDirs, err := a.volumeDirsOfRuns(ctx, request.Runs)
+	if err != nil {
+		return nil, err
+	}
+	return a.results.Get(ctx, request, volumeDirs), nil
+}
+
+// volumeDirsOfRuns returns where the volumes of the runs that have started are mounted, keyed by run.
+func (a *Agent) volumeDirsOfRuns(ctx context.Context, runs []string) (map[string]string, error) {
 	runOn := map[string]string{} // by volume
 	a.mu.Lock()
-	for _, run := range request.Runs {
-		if id := containerspec.VolumeID(a.view.assignments[run]); id != "" && a.runners[run] != nil && a.runners[run].hasRun {
+	for _, run := range runs {
+		id := containerspec.VolumeID(a.view.assignments[run])
+		if id != "" && a.runners[run] != nil && a.runners[run].hasRun {
 			runOn[id] = run
 		}
 	}
 	a.mu.Unlock()
+	if len(runOn) == 0 {
+		return nil, nil
+	}
+
+	mounted, err := a.cfg.Volumes.ListMounted(ctx)
+	if err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its volumes: %v", a.cfg.Facts.Name, err)
+	}
+
 	dirs := map[string]string{}
-	if len(runOn) > 0 {
-		list, err := a.cfg.Volumes.ListMounted(ctx)
-		if err != nil {
-			return nil, model.Errorf(model.CodeUnavailable, "node %s can't list its volumes: %v", a.cfg.Facts.Name, err)
-		}
-		for _, v := range list {
-			if run := runOn[v.ID]; run != "" {
-				dirs[run] = resultsDir(v.Path)
-			}
+	for _, volume := range mounted {
+		if run := runOn[volume.ID]; run != "" {
+			dirs[run] = volume.Path
 		}
 	}
-	return a.results.Get(ctx, request, dirs), nil
+	return dirs, nil
 }
 
 func resultsDir(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
@@ -65,7 +79,7 @@ func (r *runner) saveMetrics(ctx context.Context, job *model.Assignment) {
 		_, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: v.SizeMiB, IsUnreserved: true})
 	}
 	if err == nil {
-		err = a.results.Save(r.run, resultsDir(v.Path))
+		err = a.results.Save(r.run, v.Path)
 	}
 	if err != nil {
 		a.warn("failed to save run metrics", err, "run", r.run)

@@ -123,6 +123,40 @@ func TestLogOfLiveRunStays(t *testing.T) {
 	})
 }
 
+// The owner hears that training started over even if nobody is looking at the job's metrics, and only once.
+func TestStartOverIsReported(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		asJob := func(a *model.Assignment) {
+			a.Kind = model.KindJob
+			a.Instance = "train"
+		}
+		write := func(name, text string) {
+			path := filepath.Join(h.volumeDir(t, "volume-1"), "results", name)
+			if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		d := h.startPrepared(t, asJob)
+		write("log.csv", "step,loss\n100,2\n700,1\n")
+		h.cluster.stop("run-1", "preempted")
+		advance(time.Minute)
+
+		h.networks.Serve("run-2", 8888, answerStatus(200))
+		h.cluster.place("run-2", all(withEverything, asJob, func(a *model.Assignment) { a.Volume.OnDisk = true }), uuid(1))
+		advance(time.Minute)
+		write("log.csv", "step,loss\n100,2\n")
+		advance(time.Minute)
+		write("log.csv", "step,loss\n100,2\n200,1\n")
+		advance(time.Minute)
+
+		d.stop(t)
+		if got := h.cluster.startOvers; len(got) != 1 || got[0].Run != "run-2" || got[0].After != "step 700" {
+			t.Errorf("got the reports %+v", got)
+		}
+	})
+}
+
 // TestMetricsOutliveTheRun checks that the metrics of a job can be read while the job runs and after each kind of end, and
 // that they are deleted with the log.
 func TestMetricsOutliveTheRun(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"berth/runtime"
 )
 
-// measure monitors the node's GPUs and runs until ctx is done. It runs three loops concurrently.
+// measure monitors the node's GPUs and runs until ctx is done. It runs four loops concurrently.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -36,6 +36,8 @@ func (a *Agent) measure(ctx context.Context) {
 			retry.Sleep(ctx, samples.Interval, nil)
 		}
 	})
+
+	watching.Go(func() { a.watchRestarts(ctx) })
 
 	// Take samples until ctx is done, and check for idle runs after each round.
 	a.meter.Run(ctx, a.reportIdleRuns)

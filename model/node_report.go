@@ -32,6 +32,8 @@ type Report struct {
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors lists the GPU errors that were caused by users' programs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
+	// StartOvers lists the runs that have started their jobs' training over.
+	StartOvers []RunStartOver `json:"start_overs,omitempty" cbor:"1300,keyasint,omitempty"`
 	// Lifetimes holds the final run times of NodeInstructions.UnsettledRuns and of runs that a reboot interrupted.
 	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"`
 	// BasicFacts is sent instead of Facts while the container runtime or the GPU driver isn't responding. Upgrades

@@ -281,8 +281,9 @@ func truncateText(text string, limit int) string {
 func SplitReport(whole Report) (next, rest Report, complete bool) {
 	next = whole
 
-	// Program errors and health changes don't have to wait for the runs.
+	// Program errors, start-overs and health changes don't have to wait for the runs.
 	next.ProgramErrors, rest.ProgramErrors = splitChanges(whole.ProgramErrors)
+	next.StartOvers, rest.StartOvers = splitChanges(whole.StartOvers)
 	next.Health, rest.Health = splitChanges(whole.Health)
 
 	fitting := countFittingRuns(whole.Runs)
@@ -302,7 +303,8 @@ func SplitReport(whole Report) (next, rest Report, complete bool) {
 	next.Volumes, rest.Volumes = splitChanges(whole.Volumes)
 	next.Expired, rest.Expired = splitChanges(whole.Expired)
 
-	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) + len(rest.ProgramErrors)
+	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) +
+		len(rest.ProgramErrors) + len(rest.StartOvers)
 	return next, rest, leftOver == 0
 }
 

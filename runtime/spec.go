@@ -138,6 +138,9 @@ const (
 // and for which instance.
 const DiskUploadMark = "unpacked"
 
+// DiskMetrics is the file on a job's disk that holds the metrics of the job's earlier attempts.
+const DiskMetrics = "metrics-history"
+
 // DiskUpload is the file on a disk that holds the archive of Spec.Code.
 const DiskUpload = "upload.tar.gz"
 

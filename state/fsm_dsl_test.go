@@ -524,6 +524,11 @@ func (w *world) buildReport(l *line) Command {
 		id, epoch := w.epochOf(run)
 		r.ProgramErrors = append(r.ProgramErrors, model.RunProgramError{Run: id, Epoch: epoch, Reason: "xid_" + xid, Message: "your program caused Xid " + xid})
 	}
+	for _, v := range l.all("started-over") { // ID[@epoch]:STEP
+		run, step, _ := strings.Cut(v, ":")
+		id, epoch := w.epochOf(run)
+		r.StartOvers = append(r.StartOvers, model.RunStartOver{Run: id, Epoch: epoch, After: "step " + step})
+	}
 	r.Health = append(healthOf(l), w.repairReports(l)...)
 	return &Report{r}
 }

@@ -67,6 +67,9 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.ProgramErrors {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}
+	for i := range c.StartOvers {
+		t.runs.applyStartOver(c.Node, &c.StartOvers[i])
+	}
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}

@@ -190,6 +190,7 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.Volumes = append(earlier.Volumes, later.Volumes...)
 	earlier.Expired = append(earlier.Expired, later.Expired...)
 	earlier.ProgramErrors = append(earlier.ProgramErrors, later.ProgramErrors...)
+	earlier.StartOvers = append(earlier.StartOvers, later.StartOvers...)
 	return earlier
 }
 

@@ -1,4 +1,4 @@
-// Package results summarizes each run's $BERTH_RESULTS directory. While the run's disk is mounted, it reads the disk.
+// Package results summarizes each run's metrics and result files. While the run's disk is mounted, it reads the disk.
 // When the run finishes, it saves the summary next to the log, and the two are deleted together. Requests therefore
 // never mount a disk, and job metrics stay out of the replicated state.
 package results
@@ -6,28 +6,22 @@ package results
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"berth/model/jobmetrics"
+	"berth/runtime"
 	"berth/runtime/metricsfile"
-	"berth/runtime/tenantfiles"
 )
-
-// metricFiles are the names of the files with metrics. The values of the later file win.
-var metricFiles = []string{"metrics.jsonl", "metrics.json"}
 
 const (
 	maxCountedFiles = 1000
-	// bytesPerSecond limits the work for a run whose files change all the time: a large file is read less often.
-	bytesPerSecond = 512 << 10
-	// maxReaders limits the files that requests read at the same time, and maxWait limits the wait for a free reader.
+	// maxReaders limits the runs that requests read at the same time, and maxWait limits the wait for a free reader.
 	// After maxWait, a request gets the previous summary.
 	maxReaders = 2
 	maxWait    = 2 * time.Second
@@ -35,9 +29,11 @@ const (
 
 // Store has the summaries of the runs of one host. All methods are safe for concurrent use.
 type Store struct {
-	logPath func(run string) string
+	logPath     func(run string) string
+	startedOver func(run, after string)
+
 	readers chan struct{} // has a value for each request that reads
-	savers  chan struct{} // has a value for each call of Save
+	savers  chan struct{} // has a value for each call of Save or Begin that reads
 	// largeSavers replaces savers for files that take seconds to read, so that they don't delay the end of other jobs.
 	largeSavers chan struct{}
 
@@ -45,92 +41,85 @@ type Store struct {
 	live map[string]snapshot // by run
 }
 
-// snapshot has the metrics of a run that may still write.
-type snapshot struct {
-	summary jobmetrics.Summary
-	version string    // sizes and times of the files
-	expires time.Time // the files aren't read again before this time
+// New returns a Store. logPath returns the path of a run's log. startedOver is called, possibly more than once, when a
+// run turns out to have started its job's training over after a point such as "step 700".
+func New(logPath func(run string) string, startedOver func(run, after string)) *Store {
+	return &Store{
+		logPath:     logPath,
+		startedOver: startedOver,
+		readers:     make(chan struct{}, maxReaders),
+		savers:      make(chan struct{}, maxReaders),
+		largeSavers: make(chan struct{}, 1),
+		live:        map[string]snapshot{},
+	}
 }
 
-// New returns a Store. logPath returns the path of a run's log.
-func New(logPath func(run string) string) *Store {
-	return &Store{logPath: logPath, readers: make(chan struct{}, maxReaders), savers: make(chan struct{}, maxReaders),
-		largeSavers: make(chan struct{}, 1), live: map[string]snapshot{}}
-}
-
-// Get returns the summaries of the runs that have results. dirs has the directories of the runs whose disks are mounted.
-func (s *Store) Get(ctx context.Context, request jobmetrics.Request, dirs map[string]string) (found []jobmetrics.Summary) {
+// Get returns the summaries of the runs that have results. volumes says where the runs' disks are mounted, if they are.
+func (s *Store) Get(
+	ctx context.Context, request jobmetrics.Request, volumes map[string]string,
+) (found []jobmetrics.Summary) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
+
 	for _, run := range request.Runs {
 		var summary jobmetrics.Summary
-		if dir, live := dirs[run]; live {
-			summary = s.readLive(ctx, run, dir).WithCurve(request.Curve)
+		if volume, live := volumes[run]; live {
+			summary = withFiles(s.readLive(ctx, run, volume), resultsOn(volume)).WithCurve(request.Curve)
 		}
+
 		// The saved summary is read last, because the run may have ended in the meantime.
-		if saved, err := metricsfile.Load(s.logPath(run)+metricsfile.Suffix, request.Curve); err == nil {
+		saved, err := metricsfile.Load(s.logPath(run)+metricsfile.Suffix, request.Curve)
+		if err == nil {
 			summary = saved
 			s.Forget(run)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			summary.Problem = "node can't read the run's saved metrics, but the original metrics file is still in the job's results"
 		}
-		if summary.Run = run; !summary.IsEmpty() {
+
+		summary.Run = run
+		if !summary.IsEmpty() {
 			found = append(found, summary)
 		}
 	}
 	return found
 }
 
-func (s *Store) readLive(ctx context.Context, run, dir string) jobmetrics.Summary {
-	s.mu.Lock()
-	known := s.live[run]
-	s.mu.Unlock()
-	if version, size := versionOf(dir); version != known.version && !time.Now().Before(known.expires) {
-		select {
-		case s.readers <- struct{}{}:
-			summary := readMetrics(dir, false)
-			<-s.readers
-			if summary.IsEmpty() { // a job that replaces its file empties the file first
-				summary = known.summary
-			}
-			known = snapshot{summary, version, time.Now().Add(time.Duration(size/bytesPerSecond) * time.Second)}
-			s.mu.Lock()
-			s.live[run] = known
-			s.mu.Unlock()
-		case <-ctx.Done():
-		}
-	}
-	return withFiles(known.summary, dir)
-}
+func resultsOn(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
 
-// versionOf returns a text that changes with the metric files, and the number of bytes that reading the files takes.
-func versionOf(dir string) (version string, size int64) {
-	for _, name := range metricFiles {
-		file, info, err := tenantfiles.Open(dir, name)
-		if err != nil {
-			version += fmt.Sprintln(explain(dir, name, err))
-			continue
-		}
-		_ = file.Close() // nothing was written
-		version += fmt.Sprintln(info.Size(), info.ModTime().UnixNano())
-		size += min(info.Size(), metricsfile.MaxBytes)
+// Save stores the summary of a run whose processes have ended. volume is where its disk is mounted.
+func (s *Store) Save(run, volume string) error {
+	found := scan(volume)
+	release, err := s.waitForSaver(context.Background(), found) // there's no other chance to read the files
+	if err != nil {
+		return err
 	}
-	return version, size
-}
+	defer release()
 
-// Save stores the summary of a run whose processes have ended.
-func (s *Store) Save(run, dir string) error {
-	savers := s.savers
-	if _, size := versionOf(dir); size > metricsfile.ChunkBytes {
-		savers = s.largeSavers
+	summary, restart := found.summarize(true /* finished */)
+	if restart.StartedOverAfter != "" && !s.IsSettled(run) {
+		s.startedOver(run, restart.StartedOverAfter)
 	}
-	savers <- struct{}{}
-	defer func() { <-savers }()
-	summary := withFiles(readMetrics(dir, true), dir)
+
+	summary = withFiles(summary, resultsOn(volume))
 	if summary.IsEmpty() {
 		return nil
 	}
 	return metricsfile.Save(s.logPath(run)+metricsfile.Suffix, summary)
+}
+
+// waitForSaver waits until the caller can read the sources. The caller then has to call release.
+func (s *Store) waitForSaver(ctx context.Context, found *sources) (release func(), err error) {
+	savers := s.savers
+	if found.bytesToRead() > metricsfile.ChunkBytes {
+		savers = s.largeSavers
+	}
+
+	select {
+	case savers <- struct{}{}:
+		return func() { <-savers }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // IsSaved reports whether Save has stored a summary of the run.
@@ -144,46 +133,6 @@ func (s *Store) Forget(run string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.live, run)
-}
-
-func readMetrics(dir string, finished bool) (all jobmetrics.Summary) {
-	for _, name := range metricFiles {
-		file, info, err := tenantfiles.Open(dir, name)
-		if err != nil {
-			all.Merge(jobmetrics.Summary{Problem: explain(dir, name, err)})
-			continue
-		}
-		all.Merge(metricsfile.Read(name, pathless{file}, info.Size(), finished))
-		_ = file.Close() // nothing was written
-	}
-	return all
-}
-
-// pathless removes the path of the host from the errors of a file.
-type pathless struct{ file io.ReaderAt }
-
-func (p pathless) ReadAt(buffer []byte, offset int64) (int, error) {
-	n, err := p.file.ReadAt(buffer, offset)
-	if cause := errors.Unwrap(err); cause != nil {
-		return n, cause
-	}
-	return n, err
-}
-
-// explain says why a file can't be opened, without paths of the host. The result is empty if the file doesn't exist.
-func explain(dir, name string, openErr error) string {
-	info, err := os.Lstat(dir + "/" + name)
-	switch {
-	case err != nil:
-		return ""
-	case info.Mode()&fs.ModeSymlink != 0:
-		return name + " is a symlink, but not a relative link to a file in $BERTH_RESULTS. Write metrics to a regular file"
-	case !info.Mode().IsRegular():
-		return name + " isn't a regular file. Write metrics to a file, not a directory or pipe"
-	case errors.Is(openErr, fs.ErrNotExist): // the job has just created the file
-		return ""
-	}
-	return "can't open " + name + " right now"
 }
 
 // withFiles returns the summary with the entries of the directory.

@@ -16,12 +16,10 @@ import (
 	"berth/test/support/tier"
 )
 
+// newStore returns a store, the results directory of a volume, and a function that returns the summary of run "r" on it.
 func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {
-	logs, dir := t.TempDir(), t.TempDir()
-	s = New(func(run string) string { return filepath.Join(logs, run+".log") })
-	return s, dir, func() jobmetrics.Summary {
-		return append(s.Get(t.Context(), jobmetrics.Request{Runs: []string{"r"}, Curve: jobmetrics.Everything}, map[string]string{"r": dir}), jobmetrics.Summary{})[0]
-	}
+	v := newVolume(t)
+	return v.store, resultsOn(v.dir), v.summary
 }
 
 // TestHostileFiles checks that a job can't read files of the host through its metrics, or block the agent.
@@ -48,7 +46,7 @@ func TestHostileFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		live := get()
-		if err := s.Save("r", dir); err != nil {
+		if err := s.Save("r", filepath.Dir(dir)); err != nil {
 			t.Fatal(err)
 		}
 		for _, got := range []jobmetrics.Summary{live, get()} {
@@ -89,7 +87,7 @@ func TestLifeOfMetrics(t *testing.T) {
 	for i := range jobmetrics.MaxFiles {
 		write(fmt.Sprint("checkpoint-", i), "")
 	}
-	if err := errors.Join(s.Save("r", dir), os.RemoveAll(dir)); err != nil {
+	if err := errors.Join(s.Save("r", filepath.Dir(dir)), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
 	want("after the end", "1.5", 2)
@@ -106,7 +104,7 @@ func TestLargeFilesDontDelayOtherJobs(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.largeSavers <- struct{}{} // another large file is being read
-		go func() { _ = s.Save("large", large) }()
+		go func() { _ = s.Save("large", filepath.Dir(large)) }()
 		synctest.Wait()
 		if err := s.Save("small", t.TempDir()); err != nil || s.IsSaved("large") {
 			t.Errorf("%v; the large file has waited: %t", err, !s.IsSaved("large"))

@@ -60,8 +60,8 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	return append(kept, points[len(points)-1])
 }
 
-// downsampled returns the curve reduced to at most limit points. c may be nil.
-func (c *Curve) downsampled(limit int) *Curve {
+// Downsampled returns the curve reduced to at most limit points. c may be nil.
+func (c *Curve) Downsampled(limit int) *Curve {
 	if c == nil || len(c.Steps) <= limit || len(c.Values) != len(c.Steps) {
 		return c
 	}
@@ -72,7 +72,7 @@ func (c *Curve) downsampled(limit int) *Curve {
 		indexes[i] = i
 	}
 
-	short := &Curve{Axis: c.Axis}
+	short := &Curve{Axis: c.Axis, Restarts: c.Restarts, IsPrivate: c.IsPrivate}
 	for _, i := range Downsample(indexes, limit, c.point) {
 		short.Steps = append(short.Steps, c.Steps[i])
 		short.Values = append(short.Values, c.Values[i])

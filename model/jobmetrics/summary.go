@@ -1,5 +1,5 @@
-// Package jobmetrics defines the summary of the metrics, such as loss or accuracy, that a job writes to files in its
-// results directory. A summary has each metric's last value and a downsampled curve of its history.
+// Package jobmetrics defines the summary of the metrics, such as loss or accuracy, that a job writes to its metrics
+// file or its training framework's logs. A summary has each metric's last value and a downsampled curve of its history.
 package jobmetrics
 
 import (
@@ -13,6 +13,7 @@ const (
 	MaxPoints         = 600  // points in one curve
 	MaxTotalPoints    = 6000 // points across all curves in a file
 	MaxComparedPoints = 120  // points in a curve that's requested by name, usually to compare many runs
+	MaxRestarts       = 20   // restarts marked on one curve
 	MaxFiles          = 50
 	MaxName           = 80 // bytes in a metric's name
 	MaxText           = 80 // bytes in a string value
@@ -52,6 +53,8 @@ type Metric struct {
 	Value *float64 `json:"value,omitempty" doc:"last value; omitted if it isn't a finite number"`
 	Text  string   `json:"text,omitempty" doc:"last value if it isn't a finite number: NaN, Infinity, -Infinity, true, false or a string"`
 	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
+
+	IsPrivate bool `json:"private,omitempty" doc:"whether the value is from a file that berth found outside the job's results"`
 }
 
 // Curve holds up to MaxPoints values of a metric, including the first, the last and all spikes (see Downsample).
@@ -59,6 +62,9 @@ type Curve struct {
 	Axis   string     `json:"axis,omitempty" doc:"key used for steps, e.g. step or epoch; if omitted, values are numbered sequentially"`
 	Steps  []float64  `json:"steps" doc:"step values, ascending"`
 	Values []*float64 `json:"values" doc:"one value per step; null for NaN or infinity"`
+
+	Restarts  []float64 `json:"restarts,omitempty" doc:"the step of the first value logged after each of the job's latest restarts"`
+	IsPrivate bool      `json:"private,omitempty" doc:"whether any value is from a file that berth found outside the job's results"`
 }
 
 // Report is the summary of the latest run of a job or array task.
@@ -68,6 +74,8 @@ type Report struct {
 	Summary
 	IsNodeSilent bool `json:"node_silent,omitempty" doc:"whether the node that stores the metrics isn't responding; if so, retry later"`
 	IsMissing    bool `json:"missing,omitempty" doc:"whether the run's metrics couldn't be read, so comparisons may be incomplete"`
+
+	StartedOverAfter string `json:"started_over_after,omitempty" doc:"how far training had come before this run started it over, e.g. step 700"`
 }
 
 // IsEmpty reports whether the summary has no metrics, files or problems.
@@ -85,12 +93,30 @@ func (s Summary) WithCurve(name string) Summary {
 	for i := range s.Metrics {
 		m := &s.Metrics[i]
 		if m.Name == name {
-			m.Curve = m.Curve.downsampled(MaxComparedPoints)
+			m.Curve = m.Curve.Downsampled(MaxComparedPoints)
 		} else {
 			m.Curve = nil
 		}
 	}
 	return s
+}
+
+// WithoutPrivate returns a copy of the summary without its private metrics and curves, and reports whether it had any.
+func (s Summary) WithoutPrivate() (public Summary, hadPrivate bool) {
+	public = s
+	public.Metrics = nil
+	for _, m := range s.Metrics {
+		if m.IsPrivate {
+			hadPrivate = true
+			continue
+		}
+		if m.Curve != nil && m.Curve.IsPrivate {
+			hadPrivate = true
+			m.Curve = nil
+		}
+		public.Metrics = append(public.Metrics, m)
+	}
+	return public, hadPrivate
 }
 
 // Format formats a metric's last value with the given number of significant digits, or with all of them if digits is
@@ -114,25 +140,6 @@ func (s *Summary) Format(name string, digits int) string {
 
 func (s *Summary) indexOf(name string) int {
 	return slices.IndexFunc(s.Metrics, func(m Metric) bool { return m.Name == name })
-}
-
-// Merge adds the summary of another metrics file to s. If both have a metric, the one from second wins, except that the
-// existing curve is kept if second has none. New metrics beyond MaxMetrics are dropped.
-func (s *Summary) Merge(second Summary) {
-	for _, m := range second.Metrics {
-		i := s.indexOf(m.Name)
-		exists := i >= 0
-		switch {
-		case exists && m.Curve == nil:
-			s.Metrics[i].Value = m.Value
-			s.Metrics[i].Text = m.Text
-		case exists:
-			s.Metrics[i] = m
-		case len(s.Metrics) < MaxMetrics:
-			s.Metrics = append(s.Metrics, m)
-		}
-	}
-	s.AddProblem(second.Problem)
 }
 
 // AddProblem appends problem to s.Problem, separated by a semicolon.

@@ -2,7 +2,7 @@ package metricsfile
 
 import (
 	"bytes"
-	"slices"
+	"sort"
 	"strconv"
 
 	"berth/model/jobmetrics"
@@ -11,7 +11,11 @@ import (
 // maxKeptPoints bounds a series' memory use. When a series reaches this many points, it's downsampled to half as many.
 const maxKeptPoints = 4096
 
-// series holds the values of one key in a job's metrics file, such as "loss". It keeps the last value, and a sample of
+// maxValuesPerStep is how often a series can repeat its only step before it's plotted by position. Hugging Face logs two
+// evaluations at the last step if the program evaluates after training.
+const maxValuesPerStep = 2
+
+// series holds the values of one key in a file, such as "loss". It keeps the last value, and a sample of
 // the numbers for drawing a curve. The curve's x axis is another key, such as "step", or else each number's position.
 type series struct {
 	name   string
@@ -44,7 +48,8 @@ func (s *series) add(v value, axis string, step float64) {
 
 	// A job that resumes from a checkpoint repeats some steps. Drop the earlier values for those steps.
 	if s.axis != "" && axis == s.axis && s.isResumedAt(step) {
-		s.points = slices.DeleteFunc(s.points, func(p point) bool { return p.step >= step })
+		repeated := sort.Search(len(s.points), func(i int) bool { return s.points[i].step >= step })
+		s.points = s.points[:repeated]
 	}
 
 	// The first number sets the axis. Give up on that axis if a later number has a different one or goes backward.
@@ -76,9 +81,10 @@ func (p point) byStep() (x, y float64)  { return p.step, p.value }
 
 func (s *series) hasCurve() bool { return !s.isAxis && len(s.points) > 1 }
 
-// curve returns at most limit points, or nil if the series has no curve.
+// curve returns at most limit points, or nil if the series is an axis or has no numbers. It returns even a single
+// point, because another file may continue the curve.
 func (s *series) curve(limit int) *jobmetrics.Curve {
-	if !s.hasCurve() {
+	if s.isAxis || len(s.points) == 0 {
 		return nil
 	}
 
@@ -86,7 +92,8 @@ func (s *series) curve(limit int) *jobmetrics.Curve {
 	c := &jobmetrics.Curve{Axis: s.axis}
 	xy := point.byStep
 	stepRange := s.points[len(s.points)-1].step - s.points[0].step
-	if s.axis == "" || stepRange == 0 || !isFinite(stepRange) {
+	neverAdvances := stepRange == 0 && len(s.points) > maxValuesPerStep
+	if s.axis == "" || neverAdvances || !isFinite(stepRange) {
 		c.Axis = ""
 		xy = point.byCount
 	}

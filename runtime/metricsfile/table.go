@@ -2,6 +2,7 @@ package metricsfile
 
 import (
 	"math"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,9 +10,9 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// table collects the values in a job's metrics file, which contains JSON objects such as {"step": 10, "loss": 0.3}.
-// Each object is a record. Each of the first MaxMetrics keys gets a series, from which a curve is drawn. A key such as
-// "step" is the x axis for the other values in its record.
+// table collects the values in one file. Values that were logged together are a record, such as a row of a CSV file or
+// the JSON object {"step": 10, "loss": 0.3}. Each of the first MaxMetrics keys gets a series, from which a curve is
+// drawn, and so do a few later key metrics. A key such as "step" is the x axis for the other values in its record.
 type table struct {
 	byName     map[string]*series
 	all        []*series // in order of first appearance
@@ -22,6 +23,9 @@ func newTable() *table { return &table{byName: map[string]*series{}} }
 
 // axisKeys lists the keys that measure a job's progress, in order of preference.
 var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
+
+// isProgress reports whether a log's metric is an axis key, possibly with a prefix as in "train/epoch".
+func isProgress(name string) bool { return slices.Contains(axisKeys, path.Base(name)) }
 
 // value is a number, a string, or null. Booleans are stored as strings.
 type value struct {
@@ -34,7 +38,7 @@ func (v *value) isNull() bool { return !v.isNumber && v.text == nil }
 
 func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
-// record holds the values from one JSON object.
+// record holds values that were logged together.
 type record struct {
 	entries []entry
 	axis    string  // the most preferred of axisKeys that the object has, or empty if it has none
@@ -73,7 +77,7 @@ func (t *table) find(name []byte) *series {
 	if len(name) == 0 {
 		return nil
 	}
-	if len(t.all) == jobmetrics.MaxMetrics || len(name) > jobmetrics.MaxName {
+	if len(name) > jobmetrics.MaxName || !t.hasSpaceFor(name) {
 		t.incomplete = true
 		return nil
 	}
@@ -82,6 +86,13 @@ func (t *table) find(name []byte) *series {
 	t.byName[s.name] = s
 	t.all = append(t.all, s)
 	return s
+}
+
+func (t *table) hasSpaceFor(name []byte) bool {
+	if len(t.all) < jobmetrics.MaxMetrics {
+		return true
+	}
+	return len(t.all) < jobmetrics.MaxMetrics+reservedMetrics && jobmetrics.IsKey(name)
 }
 
 func (t *table) add(r *record) {
@@ -112,16 +123,20 @@ func (t *table) skip(factor float64) {
 	}
 }
 
+// contents returns what the table's file says.
+func (t *table) contents() contents {
+	return contents{metrics: t.metrics(), isIncomplete: t.incomplete}
+}
+
 // metrics returns the last value and the curve of each series.
 func (t *table) metrics() (metrics []jobmetrics.Metric) {
-	// The curves share MaxTotalPoints equally.
 	curves := 0
 	for _, s := range t.all {
 		if s.hasCurve() {
 			curves++
 		}
 	}
-	pointsPerCurve := min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves))
+	limit := pointsPerCurve(curves)
 
 	for _, s := range t.all {
 		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
@@ -141,7 +156,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(text)
 		}
 
-		m.Curve = s.curve(pointsPerCurve)
+		m.Curve = s.curve(limit)
 		metrics = append(metrics, m)
 	}
 	return metrics

@@ -120,6 +120,7 @@ var rules = map[string]rule{
 	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
 	"run.stop_requested":    ofInstance(runStopping),
 	"run.pressure":          ofInstance(withMessage("is under resource pressure", model.NotifyProblem)),
+	"run.started_over":      ofInstance(withMessage("started training over", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.deleted":      ofInstance(instanceDeleted),
@@ -180,11 +181,12 @@ func HasRule(eventType string) bool { return rules[eventType] != nil }
 // event has been deleted.
 const repeatInterval = 6 * time.Hour
 
-// isRepetitive reports whether repeatInterval applies to e. It applies to events about waiting runs and array tasks.
+// isRepetitive reports whether repeatInterval applies to e. It applies to events about waiting runs and array tasks,
+// and to training that starts over, which it does in each rank of a gang and at each restart.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
 	arrayTask := inst != nil && inst.Array != ""
-	return e.Type == "run.waiting" || arrayTask
+	return e.Type == "run.waiting" || e.Type == "run.started_over" || arrayTask
 }
 
 // dedupKey identifies a notification. Two notifications with the same key are duplicates.

@@ -92,6 +92,12 @@ func describeTask(in entry, e *model.Event, task *model.Instance) *model.Notific
 			Title: "has tasks with idle GPUs",
 			Text:  "task " + task.Name + ": " + e.Message,
 		}
+	case e.Type == "run.started_over":
+		return &model.Notification{
+			Kinds: []model.NotificationKind{model.NotifyProblem},
+			Title: "has tasks that started training over",
+			Text:  "task " + task.Name + ": " + e.Message,
+		}
 	case e.Type == "run.ends_soon" && isBudgetReason(e.Reason):
 		return &model.Notification{
 			Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,10 +28,19 @@ func describe(s jobmetrics.Summary) string {
 				points = append(points, fmt.Sprintf("%g:%s", step, value))
 			}
 			text += fmt.Sprint(" ", c.Axis, points)
+			if len(c.Restarts) > 0 {
+				text += fmt.Sprint(" restarts", c.Restarts)
+			}
 		}
 		parts = append(parts, text)
 	}
 	return strings.Join(parts, ", ")
+}
+
+// read returns the summary of a job that has only this metrics file.
+func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
+	found := l.readJSON(name, file, size, finished)
+	return found.summary()
 }
 
 var files = []struct{ text, want, problem string }{
@@ -67,7 +77,7 @@ func TestParse(t *testing.T) {
 		}
 	}
 	const half = "{\"loss\": 2}\n{\"loss\": 1"
-	if s := Read("f", strings.NewReader(half), int64(len(half)), false); describe(s) != "loss=2" || s.Problem != "" {
+	if s := (limits{MaxBytes, ChunkBytes}).read("f", strings.NewReader(half), int64(len(half)), false); describe(s) != "loss=2" || s.Problem != "" {
 		t.Errorf("a line that is being written gives %+v", s)
 	}
 }

@@ -3,8 +3,6 @@ package metricsfile
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
-	"strconv"
 
 	"berth/model/jobmetrics"
 )
@@ -29,6 +27,7 @@ type parser struct {
 	linesBefore            int // number of lines in earlier chunks
 	badLines, firstBadLine int
 	truncated              bool // whether the input ended inside an object
+	hasLists               bool // whether any values were in a list
 }
 
 // parseLines parses one chunk of the file and keeps no reference to text. After a syntax error, it resumes at the next
@@ -177,6 +176,8 @@ func (p *parser) parseList(depth int, keep bool) bool {
 		return true
 	}
 
+	p.hasLists = p.hasLists || keep
+
 	var numbers *series // nil until the list's first number
 	for p.skipSpace() && depth <= maxDepth {
 		var ok bool
@@ -226,8 +227,7 @@ func (p *parser) parseScalar() (v value, ok bool) {
 		return value{text: word}, true
 	}
 
-	number, err := strconv.ParseFloat(string(word), 64) // accepts NaN and Infinity
-	return value{number: number, isNumber: true}, err == nil || errors.Is(err, strconv.ErrRange)
+	return parseNumber(word)
 }
 
 // parseString parses a quoted string and returns its decoded contents, which may share memory with p.text.

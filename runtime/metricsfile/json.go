@@ -1,5 +1,3 @@
-// Package metricsfile summarizes the JSON that a job writes to $BERTH_RESULTS/metrics.json. The file is untrusted, so
-// time, memory and summary size are bounded regardless of its contents.
 package metricsfile
 
 import (
@@ -12,8 +10,9 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// MaxBytes is the most that Read reads from a file. In a file up to this size, Read considers every value, so no spike
-// is lost. In a larger file, it reads the end and evenly spaced samples of the rest.
+// MaxBytes is the most that's read from a job's metrics files together, and from its event files together. Up to this
+// size, every value is considered, so no spike is lost. From a larger metrics file, the end and evenly spaced samples
+// of the rest are read.
 const MaxBytes = 256 << 20
 
 // ChunkBytes is how much of a file is in memory at once, and therefore the size limit for one JSON object.
@@ -22,21 +21,19 @@ const ChunkBytes = 16 << 20
 // samples is the number of samples taken from a file that's larger than MaxBytes.
 const samples = 128
 
-// limits holds MaxBytes and ChunkBytes, so that tests can use smaller values.
+// limits says how much of a file to read, and how much of it to hold in memory.
 type limits struct{ file, chunk int64 }
 
 // Parse returns the summary of a finished metrics.json.
 func Parse(text []byte) jobmetrics.Summary {
-	return Read("metrics.json", bytes.NewReader(text), int64(len(text)), true)
+	const finished = true
+	found := limits{MaxBytes, ChunkBytes}.readJSON("metrics.json", bytes.NewReader(text), int64(len(text)), finished)
+	return found.summary()
 }
 
-// Read summarizes a file of JSON objects. name is used in messages. Unless finished is set, the job may still be
-// writing the file, so an incomplete last object isn't reported as a problem.
-func Read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
-	return limits{MaxBytes, ChunkBytes}.read(name, file, size, finished)
-}
-
-func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) jobmetrics.Summary {
+// readJSON reads a file of JSON objects. name is used in messages. Unless finished is set, the job may still be writing
+// the file, so an incomplete last object isn't reported as a problem.
+func (l limits) readJSON(name string, file io.ReaderAt, size int64, finished bool) contents {
 	r := &reader{
 		parser: parser{table: newTable()},
 		file:   file,
@@ -51,34 +48,34 @@ func (l limits) read(name string, file io.ReaderAt, size int64, finished bool) j
 		err = r.readRange(0, size)
 	}
 	if err != nil {
-		return jobmetrics.Summary{Problem: fmt.Sprintf("can't read %s: %v", name, err)}
+		return contents{problem: fmt.Sprintf("can't read %s: %v", name, err)}
 	}
 
-	s := jobmetrics.Summary{Metrics: r.table.metrics()}
-	noMetrics := len(s.Metrics) == 0
+	found := r.table.contents()
+	found.isCumulative = r.hasLists
+	found.isTorn = r.truncated || r.badLines > 0
+
+	noMetrics := len(found.metrics) == 0
 	switch {
 	case r.hasHugeObject || (sampled && noMetrics):
-		s.AddProblem(fmt.Sprintf("%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line",
-			name, words.Bytes(l.chunk)))
+		found.problem = fmt.Sprintf(
+			"%s is larger than %s and isn't in JSON Lines format. Write one JSON object per line",
+			name, words.Bytes(l.chunk))
 	case sampled:
-		s.AddProblem(fmt.Sprintf("%s is larger than %s, so the charts show a sample and can miss spikes. Log less often",
-			name, words.Bytes(l.file)))
+		found.problem = fmt.Sprintf(
+			"%s is larger than %s, so the charts show a sample and can miss spikes. Log less often",
+			name, words.Bytes(l.file))
 	case r.badLines > 0 && noMetrics:
-		s.AddProblem(fmt.Sprintf(
+		found.problem = fmt.Sprintf(
 			`invalid JSON on line %d of %s. Write a single object like {"loss": 0.3}, or one object per line`,
-			r.firstBadLine, name))
+			r.firstBadLine, name)
 	case r.badLines > 0:
-		s.AddProblem(fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)",
-			name, r.firstBadLine))
+		found.problem = fmt.Sprintf("skipped lines in %s that aren't JSON objects (first on line %d)",
+			name, r.firstBadLine)
 	case r.truncated && finished:
-		s.AddProblem("skipped an incomplete JSON object at the end of " + name)
+		found.problem = "skipped an incomplete JSON object at the end of " + name
 	}
-
-	if r.table.incomplete {
-		s.AddProblem(fmt.Sprintf("showing only the first %d keys in %s (max key length %d bytes)",
-			jobmetrics.MaxMetrics, name, jobmetrics.MaxName))
-	}
-	return s
+	return found
 }
 
 // reader feeds a file to its parser, one chunk at a time.
@@ -88,6 +85,9 @@ type reader struct {
 	buffer        []byte
 	hasHugeObject bool // whether a chunk had no line that starts an object, so an object may not have fit in it
 }
+
+// byteOrderMark starts some text files from Windows.
+var byteOrderMark = []byte("\xef\xbb\xbf")
 
 // objectStart matches the start of a line that opens an object. The file is split into chunks only at such lines.
 var objectStart = []byte("\n{")
@@ -119,7 +119,7 @@ func (r *reader) readRange(offset, end int64) error {
 		next := offset + int64(len(text))
 
 		if offset == 0 {
-			text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")) // byte order mark
+			text = bytes.TrimPrefix(text, byteOrderMark)
 		} else if !atObject {
 			text = skipToObject(text)
 		}

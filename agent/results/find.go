@@ -1,0 +1,242 @@
+package results
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"berth/runtime"
+	"berth/runtime/metricsfile"
+	"berth/runtime/outputs"
+	"berth/runtime/tenantfiles"
+)
+
+// This file finds the files that may have a job's metrics. Their names are relative to the job's volume.
+
+// Limits on the entries that are read in search of logs.
+const (
+	maxSearched = 10_000 // below each of the places that are searched
+	// If that's not enough, the first few subdirectories are searched again separately, so that a dataset in one of them
+	// can't hide the logs in another.
+	maxSubdirectories          = 20
+	maxSearchedPerSubdirectory = 500
+	// maxSearchedInCode is low, because every job's start waits for that search.
+	maxSearchedInCode = 1000
+)
+
+// rootLayer has the job's changes to its image's files.
+const rootLayer = runtime.DiskRoot + "/" + runtime.LayerUpper
+
+// places says where a job writes.
+type places struct {
+	// WorkDir is the working directory on the volume. It's empty if the job has no data directory, and works in a
+	// directory of its image.
+	WorkDir string `json:"work_dir,omitempty"`
+	// ResultsDir is the directory that the user named with --results, relative to the working directory.
+	ResultsDir string `json:"results_dir,omitempty"`
+}
+
+// search is the outcome of looking for a job's files.
+type search struct {
+	files    []metricsfile.File
+	twins    []metricsfile.File // other names of the files, such as their hard links in the results
+	problems []string
+	entries  int // how many were looked at
+
+	volume string
+	inodes map[uint64]string // the name of each of the files
+}
+
+// findFiles returns the logs and metrics files on the volume mounted at dir.
+func findFiles(volume string, p places) *search {
+	s := &search{volume: volume, inodes: map[uint64]string{}}
+
+	// The first name that a file is found by decides whether it's private, so start with the directory that the user
+	// named. The results come last, because they may have hard links to any of the other files.
+	switch {
+	case p.WorkDir == "":
+		s.addRootLayer(p.ResultsDir)
+	case p.ResultsDir == "":
+		s.addMetricsFiles(p.WorkDir, private)
+	default:
+		named := path.Join(p.WorkDir, p.ResultsDir)
+		s.addMetricsFiles(named, declared)
+		s.addLogs(named, declared)
+	}
+	s.addLogs(runtime.DiskData, private)
+	s.addMetricsFiles(runtime.DiskResults, declared)
+	s.addLogs(runtime.DiskResults, declared)
+	return s
+}
+
+// findInCode returns the logs and metrics files in a job's shared code, with the names that they get on the volume if
+// the job changes them.
+func findInCode(code string, p places) (files []metricsfile.File) {
+	root, err := os.OpenRoot(code)
+	if err != nil {
+		return nil
+	}
+	defer root.Close()
+
+	outputs.Walk(root, ".", maxSearchedInCode, func(name string, info fs.FileInfo) {
+		onVolume := path.Join(runtime.DiskData, name)
+		isRead := metricsfile.IsLog(name) ||
+			(metricsfile.IsMetricsFile(name) && path.Dir(onVolume) == path.Join(p.WorkDir, p.ResultsDir))
+		if isRead && info.Mode().IsRegular() {
+			file := newFile(code, name, info)
+			file.Name = onVolume
+			files = append(files, file)
+		}
+	})
+	return files
+}
+
+// origin says whether the user chose a file as a result.
+type origin int
+
+const (
+	private  origin = iota // berth found the file by itself
+	declared               // it's in $BERTH_RESULTS, or in the directory named with --results
+)
+
+// addLogs adds the logs below dir.
+func (s *search) addLogs(dir string, from origin) {
+	s.walk(dir, func(name string, info fs.FileInfo) {
+		if metricsfile.IsLog(name) {
+			s.add(name, info, from)
+		}
+	})
+}
+
+// addRootLayer adds the files of a job that works in a directory of its image. Which one isn't known here.
+func (s *search) addRootLayer(resultsDir string) {
+	s.walk(rootLayer, func(name string, info fs.FileInfo) {
+		installed := strings.Contains(name, "/site-packages/") || strings.Contains(name, "/dist-packages/")
+		inNamedDir := resultsDir != "" && strings.HasSuffix(path.Dir(name), path.Join("/", resultsDir))
+		switch {
+		case installed:
+		case metricsfile.IsMetricsFile(name) && inNamedDir:
+			s.add(name, info, declared)
+		case metricsfile.IsLog(name):
+			s.add(name, info, private)
+		}
+	})
+}
+
+// walk calls visit for the regular files below dir. It may visit a file twice.
+func (s *search) walk(dir string, visit func(name string, info fs.FileInfo)) {
+	root, err := os.OpenRoot(s.volume)
+	if err != nil {
+		return
+	}
+	defer root.Close()
+
+	var subdirectories []string
+	visitEntry := func(name string, info fs.FileInfo) {
+		s.entries++
+		if info.Mode().IsRegular() {
+			visit(name, info)
+		}
+		if info.IsDir() && path.Dir(name) == dir && len(subdirectories) < maxSubdirectories {
+			subdirectories = append(subdirectories, name)
+		}
+	}
+
+	if outputs.Walk(root, dir, maxSearched, visitEntry) {
+		return
+	}
+	for _, subdirectory := range subdirectories {
+		outputs.Walk(root, subdirectory, maxSearchedPerSubdirectory, visitEntry)
+	}
+}
+
+// addMetricsFiles adds the metrics files that are directly in dir. Unlike logs, they can be relative symlinks.
+func (s *search) addMetricsFiles(dir string, from origin) {
+	for _, base := range metricsfile.MetricsFileNames {
+		name := path.Join(dir, base)
+		file, info, err := tenantfiles.Open(s.split(name))
+		if err == nil {
+			_ = file.Close() // nothing was written
+			s.add(name, info, from)
+		} else if dir == runtime.DiskResults {
+			s.addProblem(explain(filepath.Join(s.volume, dir), base, err))
+		}
+	}
+}
+
+func (s *search) addProblem(problem string) {
+	if problem != "" {
+		s.problems = append(s.problems, problem)
+	}
+}
+
+// add adds a regular file, unless it has already been added under this or another name.
+func (s *search) add(name string, info fs.FileInfo, from origin) {
+	stat := info.Sys().(*syscall.Stat_t)
+	top, rest := s.split(name)
+	file := newFile(top, rest, info)
+	file.Name = name
+
+	// A hard link in the results may be to a collected file that the search didn't get to.
+	inResults := strings.HasPrefix(name, runtime.DiskResults+"/")
+	file.IsPrivate = from == private || (inResults && stat.Nlink > 1)
+	file.IsNeverUploaded = inResults && metricsfile.IsMetricsFile(name)
+
+	switch first, found := s.inodes[stat.Ino]; {
+	case !found:
+		s.inodes[stat.Ino] = name
+		s.files = append(s.files, file)
+	case first != name:
+		s.twins = append(s.twins, file)
+	}
+}
+
+// split splits a name into the host's path of one of the volume's top directories, which containers can't replace, and
+// the rest, which they can. Symlinks in the rest then can't lead from the results to other files.
+func (s *search) split(name string) (top, rest string) {
+	top, rest, _ = strings.Cut(name, "/")
+	return filepath.Join(s.volume, top), rest
+}
+
+// newFile returns the file with the given name below the directory top.
+func newFile(top, name string, info fs.FileInfo) metricsfile.File {
+	open := func() (metricsfile.Reader, error) {
+		file, _, err := tenantfiles.Open(top, name)
+		if err != nil {
+			return nil, err
+		}
+		return pathless{file}, nil
+	}
+	return metricsfile.File{Name: name, Size: info.Size(), Modified: info.ModTime(), Open: open}
+}
+
+// pathless removes the host's path from the errors of a file.
+type pathless struct{ *os.File }
+
+func (p pathless) ReadAt(buffer []byte, offset int64) (int, error) {
+	n, err := p.File.ReadAt(buffer, offset)
+	if cause := errors.Unwrap(err); cause != nil {
+		return n, cause
+	}
+	return n, err
+}
+
+// explain says why a file can't be opened, without paths of the host. The result is empty if the file doesn't exist.
+func explain(dir, name string, openErr error) string {
+	info, err := os.Lstat(dir + "/" + name)
+	switch {
+	case err != nil:
+		return ""
+	case info.Mode()&fs.ModeSymlink != 0:
+		return name + " is a symlink, but not a relative link to a file in $BERTH_RESULTS. Write metrics to a regular file"
+	case !info.Mode().IsRegular():
+		return name + " isn't a regular file. Write metrics to a file, not a directory or pipe"
+	case errors.Is(openErr, fs.ErrNotExist): // the job has just created the file
+		return ""
+	}
+	return "can't open " + name + " right now"
+}

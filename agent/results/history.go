@@ -1,0 +1,146 @@
+package results
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"berth/model"
+	"berth/model/jobmetrics"
+	"berth/runtime"
+	"berth/runtime/metricsfile"
+	"berth/runtime/tenantfiles"
+)
+
+// maxHistoryBytes is several times the size of the largest history.
+const maxHistoryBytes = 8 << 20
+
+// history is the content of runtime.DiskMetrics. It's on the volume so that it moves and is backed up with the job's
+// files, and so that it matches them after a restore.
+type history struct {
+	// Job is the ID of the job that the metrics belong to, because a volume can be attached to another one. It's empty
+	// for an array's task, whose volume can't, and whose ID changes with its owner.
+	Job string `json:"job,omitempty"`
+	places
+	metricsfile.History
+}
+
+// loadHistory returns the history on the volume mounted at dir. If that's missing or damaged, it returns the zero value,
+// with which all files count as the current attempt's.
+func loadHistory(volume string) (h history) {
+	data, err := tenantfiles.ReadFile(volume, runtime.DiskMetrics, maxHistoryBytes)
+	if err != nil {
+		return history{}
+	}
+	if err := json.Unmarshal(data, &h); err != nil {
+		return history{}
+	}
+
+	validPlaces := h.WorkDir == "" || strings.HasPrefix(path.Join(h.WorkDir, h.ResultsDir)+"/", runtime.DiskData+"/")
+	if !validPlaces || h.Validate() != nil {
+		return history{}
+	}
+	return h
+}
+
+// save replaces the history on a volume. It doesn't sync the file, because that would slow down the start of every job,
+// and a lost history costs only some points of a chart.
+func (h *history) save(volume string) error {
+	data, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+
+	name := filepath.Join(volume, runtime.DiskMetrics)
+	temporary := name + ".tmp"
+	if err := os.WriteFile(temporary, data, 0o600); err != nil {
+		return errors.Join(err, os.Remove(temporary))
+	}
+	return os.Rename(temporary, name)
+}
+
+// Begin starts an attempt of a job on the volume mounted at dir, once the upload is in place. It records the metrics so
+// far, which the new attempt continues, and the files that aren't its own. code is the job's shared code, if it has any.
+//
+// It does no harm to call Begin again if the attempt didn't start.
+func (s *Store) Begin(ctx context.Context, job *model.Assignment, volume, code string) error {
+	s.Forget(job.Run) // an offline node restarts a job within the same run
+
+	next := history{Job: job.Instance, places: placesOf(&job.Spec)}
+	if _, _, isTask := model.SplitTaskRef(job.Instance); isTask {
+		next.Job = ""
+	}
+
+	earlier := scan(volume)
+	if !earlier.history.Start.IsZero() && earlier.history.Job == next.Job {
+		release, err := s.waitForSaver(ctx, earlier)
+		if err != nil {
+			return err
+		}
+		next.History = earlier.history.Next(earlier.files, time.Now())
+		release()
+	} else {
+		next.Start = time.Now()
+	}
+
+	existing := earlier.search
+	if next.places != earlier.history.places {
+		existing = findFiles(volume, next.places)
+	}
+	next.AddExisting(existing.files)
+	next.AddExisting(existing.twins) // they outlast the originals if the job replaces those
+	if code != "" {
+		next.AddExisting(findInCode(code, next.places))
+	}
+	return next.save(volume)
+}
+
+func placesOf(spec *model.RunSpec) places {
+	p := places{ResultsDir: spec.ResultsDir}
+	if spec.DataDir() != "" {
+		p.WorkDir = path.Join(runtime.DiskData, strings.TrimPrefix(spec.StartDir(), spec.DataDir()))
+	}
+	return p
+}
+
+// sources is everything on a volume that the job's metrics are read from.
+type sources struct {
+	history history
+	*search
+}
+
+// scan finds the sources on the volume mounted at dir, without reading the job's files.
+func scan(volume string) *sources {
+	h := loadHistory(volume)
+	return &sources{history: h, search: findFiles(volume, h.places)}
+}
+
+// version returns a number that changes whenever the summary may have.
+func (s *sources) version() uint64 {
+	hash := fnv.New64a()
+	_, _ = fmt.Fprintln(hash, s.history.Start.UnixNano(), s.problems) // a hash never fails
+	for _, file := range s.files {
+		_, _ = fmt.Fprintln(hash, file.Name, file.Size, file.Modified.UnixNano())
+	}
+	return hash.Sum64()
+}
+
+// bytesToRead returns about how much summarize reads at most.
+func (s *sources) bytesToRead() int64 {
+	return metricsfile.MaxBytesRead(s.history.Changed(s.files))
+}
+
+func (s *sources) summarize(finished bool) (jobmetrics.Summary, metricsfile.Restart) {
+	summary, restart := s.history.Summarize(s.files, finished)
+	for _, problem := range s.problems {
+		summary.AddProblem(problem)
+	}
+	return summary, restart
+}

@@ -1,0 +1,49 @@
+package metricsfile
+
+import (
+	"io"
+	"path"
+	"strconv"
+	"strings"
+
+	"berth/internal/words"
+)
+
+// Hugging Face's Trainer writes a trainer_state.json into each checkpoint. It has everything that was logged up to that
+// checkpoint, including what earlier attempts logged if the Trainer resumed from one of theirs.
+
+// maxTrainerStates is how many states are tried, newest first, to find one that isn't damaged or still being written.
+const maxTrainerStates = 4
+
+// readTrainerState reads the log in a trainer_state.json. It returns no metrics if the file is incomplete, because
+// they'd be older than those in the previous checkpoint.
+func readTrainerState(file *io.SectionReader) contents {
+	if file.Size() > ChunkBytes {
+		return contents{problem: "trainer_state.json is larger than " + words.Bytes(ChunkBytes) +
+			`. Set report_to="tensorboard", or log less often`}
+	}
+
+	const finished = true
+	state := limits{ChunkBytes, ChunkBytes}.readJSON("trainer_state.json", file, file.Size(), finished)
+	if state.isTorn {
+		return contents{}
+	}
+
+	log := contents{isCumulative: true, isIncomplete: state.isIncomplete}
+	for _, m := range state.metrics {
+		if name, logged := strings.CutPrefix(m.Name, "log_history."); logged {
+			m.Name = name
+			log.metrics = append(log.metrics, m)
+		}
+	}
+	return log
+}
+
+// checkpointStep returns the step of the checkpoint that has the named trainer_state.json, or 0 if it isn't in one.
+func checkpointStep(name string) int {
+	step, err := strconv.Atoi(strings.TrimPrefix(path.Base(path.Dir(name)), "checkpoint-"))
+	if err != nil {
+		return 0
+	}
+	return step
+}
