@@ -250,3 +250,23 @@ func TestDatasetHidesNoLogs(t *testing.T) {
 		v.want("later[1 2] private")
 	})
 }
+
+// Only what's read counts toward the pause between reads.
+func TestLargeFilesAreReadLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t)
+		v.begin()
+		padding := strings.Repeat("\n", 2*bytesPerSecond)
+		v.write("data/predictions.csv", "id,label\n"+padding)
+		v.write("data/a.csv", csvLog("first"))
+		v.want("first[1 2] private")
+
+		v.write("data/a.csv", csvLog("second")+padding)
+		v.want("second[1 2] private")
+
+		v.write("data/a.csv", csvLog("third"))
+		v.want("second[1 2] private")
+		time.Sleep(2 * time.Second)
+		v.want("third[1 2] private")
+	})
+}

@@ -114,6 +114,7 @@ func placesOf(spec *model.RunSpec) places {
 type sources struct {
 	history history
 	*search
+	bytesRead int64 // by summarize
 }
 
 // scan finds the sources on the volume mounted at dir, without reading the job's files.
@@ -138,9 +139,35 @@ func (s *sources) bytesToRead() int64 {
 }
 
 func (s *sources) summarize(finished bool) (jobmetrics.Summary, metricsfile.Restart) {
-	summary, restart := s.history.Summarize(s.files, finished)
+	var files []metricsfile.File
+	for _, file := range s.files {
+		files = append(files, counted(file, &s.bytesRead))
+	}
+
+	summary, restart := s.history.Summarize(files, finished)
 	for _, problem := range s.problems {
 		summary.AddProblem(problem)
 	}
 	return summary, restart
+}
+
+// counted returns a copy of file that adds the number of bytes read from it to *total.
+func counted(file metricsfile.File, total *int64) metricsfile.File {
+	open := file.Open
+	file.Open = func() (metricsfile.Reader, error) {
+		in, err := open()
+		return countingReader{in, total}, err
+	}
+	return file
+}
+
+type countingReader struct {
+	metricsfile.Reader
+	total *int64
+}
+
+func (r countingReader) ReadAt(buffer []byte, offset int64) (int, error) {
+	n, err := r.Reader.ReadAt(buffer, offset)
+	*r.total += int64(n)
+	return n, err
 }

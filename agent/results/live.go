@@ -78,7 +78,7 @@ func (known snapshot) refreshed(volume string) snapshot {
 		}
 		known.restart = restart
 		known.version = version
-		cost += found.bytesToRead()
+		cost += found.bytesRead
 	}
 
 	hasAnswer := known.restart != metricsfile.Restart{} || !found.history.HasMetrics()
