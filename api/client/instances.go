@@ -107,7 +107,7 @@ func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneR
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
 }
 
-// Metrics returns what a job has written to $BERTH_RESULTS/metrics.json. For a job array, it has one item per task.
+// Metrics returns a job's training metrics. For a job array, it has one item per task.
 func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 	return collection[jobmetrics.Report](c, "instances", job, "metrics")
 }

@@ -13,8 +13,8 @@ import (
 	"berth/state"
 )
 
-// A job writes its metrics, such as training loss, to $BERTH_RESULTS/metrics.json. They aren't in the replicated state,
-// so each request gets them from the nodes.
+// A job writes its metrics, such as training loss, to its framework's logs or to $BERTH_RESULTS/metrics.json. They
+// aren't in the replicated state, so each request gets them from the nodes.
 
 type metricsInput struct {
 	InstanceTarget
@@ -24,7 +24,7 @@ type metricsInput struct {
 
 func registerJobMetrics(r *api.Router) {
 	api.AddRoute(r, "GET /instances/{id}/metrics", "list-metrics",
-		"List the metrics that a job or each array task wrote to $BERTH_RESULTS/metrics.json. Jobs that haven't started are omitted",
+		"List the metrics of a job or of each array task, from its training logs and $BERTH_RESULTS/metrics.json. Jobs that haven't started are omitted",
 		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
@@ -48,7 +48,12 @@ func listMetrics(
 
 	reports := func(yield func(*jobmetrics.Report) bool) {
 		for job := range jobs {
-			if report := newMetricsReport(v, job); report != nil && !yield(report) {
+			report := newMetricsReport(v, job)
+			if report == nil {
+				continue
+			}
+			report.Run = runWithMetrics(v, v.Run(report.Run)).ID
+			if !yield(report) {
 				return
 			}
 		}
@@ -69,7 +74,7 @@ func listMetrics(
 func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 	run := v.Run(state.FirstRank(v, job).Run) // rank 0 reports for a gang
 	neverStarted := func(r *model.Run) bool {
-		return !r.Phase.IsActive() && r.Times.Starting.IsZero() && r.ExitCode == nil
+		return !r.Phase.IsActive() && r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	}
 	for run != nil && neverStarted(run) {
 		run = v.Run(run.Replaces)
@@ -78,6 +83,22 @@ func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 		return nil
 	}
 	return &jobmetrics.Report{Instance: job.ID, Name: job.Name, Summary: jobmetrics.Summary{Run: run.ID}}
+}
+
+// runWithMetrics returns run, or the latest earlier run that had a process if run is still starting. A restarted task
+// then keeps its metrics while its image is pulled or its volume is moved.
+func runWithMetrics(v *api.View, run *model.Run) *model.Run {
+	starting := run.Phase.IsActive() && run.Times.Running.IsZero()
+	if !starting {
+		return run
+	}
+
+	for earlier := v.Run(run.Replaces); earlier != nil; earlier = v.Run(earlier.Replaces) {
+		if !earlier.Times.Running.IsZero() || earlier.ExitCode != nil {
+			return earlier
+		}
+	}
+	return run
 }
 
 // metricsTimeout limits the total time spent waiting for the nodes to return metrics.
@@ -95,6 +116,28 @@ func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report
 		}
 	}
 	fetchSavedMetrics(ctx, v, unfilled, curve)
+
+	for _, report := range reports {
+		if run := v.Run(report.Run); run != nil {
+			report.StartedOverAfter = run.StartedOverAfter
+		}
+		hidePrivateMetrics(v, report)
+	}
+}
+
+// hidePrivateMetrics removes the metrics that the caller can't read. Numbers from the files that berth found by itself
+// are as private as those files, since a CSV file with a step column may be somebody's data.
+func hidePrivateMetrics(v *api.View, report *jobmetrics.Report) {
+	job := state.InstanceOrTask(v, report.Instance)
+	if job != nil && v.CheckOwner(job) == nil {
+		return
+	}
+
+	public, hadPrivate := report.WithoutPrivate()
+	if hadPrivate {
+		report.Summary = public
+		report.AddProblem("metrics from files outside the job's results are private")
+	}
 }
 
 // fetchMetricsFromNodes fills in reports by asking their runs' nodes, all at once.

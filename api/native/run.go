@@ -166,6 +166,7 @@ func presentRun(v *api.View, run *model.Run) *model.Run {
 	canSeeCommand := v.CheckOwner(run) == nil || (inst != nil && v.CheckOwner(inst) == nil)
 	if !canSeeCommand {
 		shown.Spec = run.Spec.ForMembers()
+		shown.StartedOverAfter = "" // it's from the job's files
 	}
 	return &shown
 }
