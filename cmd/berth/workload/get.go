@@ -163,6 +163,26 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	return nil
 }
 
+// startOverSections says if the latest attempt that ran has started the job's training over.
+func (r *instanceReport) startOverSections() []output.Section {
+	latest := 0
+	for i := range r.Runs {
+		if run := &r.Runs[i]; !run.Times.Running.IsZero() {
+			latest = max(latest, run.Attempt)
+		}
+	}
+
+	for i := range r.Runs { // a gang has several runs per attempt
+		if run := &r.Runs[i]; run.Attempt == latest && run.StartedOverAfter != "" {
+			return []output.Section{
+				{Label: "Warning", Text: model.DescribeStartOver(run.StartedOverAfter)},
+				{Label: "Hint", Text: model.ResumeAdvice},
+			}
+		}
+	}
+	return nil
+}
+
 // explanationSections says why a run is pending or idle, and which network a gang uses.
 func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
 	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network))

@@ -87,7 +87,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 		Name:    (*model.Instance).Ref,
 		Columns: slices.Concat(leading, details, trailing),
 		Notes: func(i *model.Instance) []string {
-			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
+			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.notes[i.ID])
 		},
 	}
 }
@@ -252,6 +252,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 	return slices.Concat(
 		state,
 		warnings,
+		r.startOverSections(),
 		r.explanationSections(n),
 		r.endpointSections(n),
 		arraySections(n, i),

@@ -25,8 +25,9 @@ func jobMetricsCommand(a *cli.App) *cobra.Command {
 		Long: `Show the latest value of each metric for a job, or for every task in an array. This works
 while the job is running and after it finishes. The web UI also plots the values.
 
-To report metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl. The file holds
-a single JSON object, or one object per line.`,
+berth finds the job's TensorBoard logs, Hugging Face trainer_state.json and CSV logs by
+itself. To report other metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl. The
+file holds a single JSON object, or one object per line.`,
 		Example: `  berth job metrics train
   berth job metrics grid --sort val_loss
   berth job metrics grid -o json | jq '.[].metrics'`,
@@ -47,22 +48,44 @@ a single JSON object, or one object per line.`,
 				return printErr
 			}
 
-			hasProblem := false
+			notes := metricsNotes(reports)
 			for _, r := range reports {
-				if r.Problem != "" {
-					hasProblem = true
-					a.PrintNote("%s: %s", r.Name, words.Sanitize(r.Problem))
+				for _, note := range notes[r.Instance] {
+					a.PrintNote("%s", note)
 				}
 			}
-			if len(names) == 0 && !hasProblem {
+			if len(names) == 0 && len(notes) == 0 {
 				a.PrintNote("No metrics for %s", args[0])
-				a.PrintNote(`To report metrics, write lines like {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`)
+				a.PrintNote(`To report metrics, log them with TensorBoard, ` +
+					`or write lines like {"step": 1, "loss": 0.3} to $BERTH_RESULTS/metrics.json`)
 			}
 			return printErr
 		}),
 	}
 	command.Flags().StringVar(&sortBy, "sort", "", "sort tasks by `METRIC`, lowest first (-METRIC: highest first)")
 	return command
+}
+
+// metricsNotes returns the lines to print about each job's metrics, keyed by its ID. They say why metrics are missing or
+// incomplete, and whether training started over. Advice is given only once.
+func metricsNotes(reports []jobmetrics.Report) map[string][]string {
+	notes := map[string][]string{}
+	lastStartedOver := ""
+	for _, r := range reports {
+		if r.Problem != "" {
+			notes[r.Instance] = append(notes[r.Instance], r.Name+": "+words.Sanitize(r.Problem))
+		}
+		if r.StartedOverAfter != "" {
+			note := r.Name + ": " + model.DescribeStartOver(words.Sanitize(r.StartedOverAfter))
+			notes[r.Instance] = append(notes[r.Instance], note)
+			lastStartedOver = r.Instance
+		}
+	}
+
+	if lastStartedOver != "" {
+		notes[lastStartedOver] = append(notes[lastStartedOver], model.ResumeAdvice)
+	}
+	return notes
 }
 
 // metricsTableView returns a table with one column for each of the named metrics. sweepValues holds each task's --sweep
@@ -151,7 +174,9 @@ type taskMetrics struct {
 	// names lists the metrics that have a column. Only the first fetch sets it, because --watch prints the column
 	// titles only once.
 	names     []string
+	narrow    []string                      // the names whose columns are shown without -o wide
 	summaries map[string]jobmetrics.Summary // keyed by task ID
+	notes     map[string][]string           // keyed by task ID
 }
 
 // withMetrics wraps fetch so that, when listing one array's tasks, it also stores their metrics in l.metrics. A user
@@ -170,18 +195,34 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 
 		if l.metrics.summaries == nil { // the first fetch
 			l.metrics.names = jobmetrics.Names(reports)
+			l.metrics.narrow = narrowNames(l.metrics.names)
 		}
 		l.metrics.summaries = jobmetrics.ByInstance(reports)
+		l.metrics.notes = metricsNotes(reports)
 		return tasks, err
 	}
 }
 
+// narrowNames returns the metrics that a narrow table shows. Frameworks log their losses after much else, so the key
+// metrics go first.
+func narrowNames(names []string) []string {
+	var key, others []string
+	for _, name := range names {
+		if jobmetrics.IsKey([]byte(name)) {
+			key = append(key, name)
+		} else {
+			others = append(others, name)
+		}
+	}
+	return slices.Concat(key, others)[:min(len(names), narrowMetrics)]
+}
+
 // columns returns a column for each metric.
 func (m *taskMetrics) columns() (columns []output.Column[model.Instance]) {
-	for at, name := range m.names {
+	for _, name := range m.names {
 		columns = append(columns, output.Column[model.Instance]{
 			Title: metricTitle(name),
-			Wide:  at >= narrowMetrics,
+			Wide:  !slices.Contains(m.narrow, name),
 			Cell: func(i *model.Instance) string {
 				summary := m.summaries[i.ID]
 				return summary.Format(name, shownDigits)
@@ -189,12 +230,4 @@ func (m *taskMetrics) columns() (columns []output.Column[model.Instance]) {
 		})
 	}
 	return columns
-}
-
-// problemNotes returns a note that explains why a job's metrics are missing or incomplete, if they are.
-func (m *taskMetrics) problemNotes(job *model.Instance) []string {
-	if problem := m.summaries[job.ID].Problem; problem != "" {
-		return []string{job.Name + ": " + words.Sanitize(problem)}
-	}
-	return nil
 }

@@ -1,11 +1,48 @@
 package workload
 
 import (
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"berth/model"
 	"berth/model/jobmetrics"
 )
+
+func TestNarrowTableShowsLosses(t *testing.T) {
+	names := strings.Fields("lr a b c d e f val_loss")
+	if got := strings.Join(narrowNames(names), " "); got != "val_loss lr a b c d" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestStartOverAdviceIsGivenOnce(t *testing.T) {
+	notes := metricsNotes([]jobmetrics.Report{
+		{Instance: "0", Name: "grid_0", StartedOverAfter: "step 700"},
+		{Instance: "1", Name: "grid_1", StartedOverAfter: "epoch 3"},
+		{Instance: "2", Name: "grid_2"},
+	})
+	want := []string{
+		"grid_0: training started over after step 700", "grid_1: training started over after epoch 3", model.ResumeAdvice,
+	}
+	if got := slices.Concat(notes["0"], notes["1"], notes["2"]); !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestStartOverIsShownUntilTheNextAttemptRuns(t *testing.T) {
+	ran := model.RunTimes{Running: time.Unix(1, 0)}
+	r := &instanceReport{Runs: []model.Run{{Attempt: 2, Times: ran, StartedOverAfter: "step 700"}, {Attempt: 3}}}
+	if got := r.startOverSections(); len(got) == 0 || got[0].Text != "training started over after step 700" {
+		t.Errorf("while the job waits: %+v", got)
+	}
+
+	r.Runs[1].Times = ran
+	if got := r.startOverSections(); len(got) > 0 {
+		t.Errorf("in the next attempt: %+v", got)
+	}
+}
 
 func TestSortByMetric(t *testing.T) {
 	task := func(name string, loss *float64) jobmetrics.Report {
