@@ -16,6 +16,8 @@ export interface Line {
   label?: string;
   /** The index of a point to mark with a dot. */
   dotAt?: number;
+  /** Whether to mark the curve's restarts with labeled vertical lines, instead of only rings on the curve. */
+  labelsRestarts?: boolean;
 }
 
 interface ChartProps {
@@ -111,6 +113,7 @@ const stepSpacing = { named: 70, numbered: 120 };
 const labelSize = { width: 90, height: 13 };
 const labelCharacterWidth = 6.6;
 const labelGap = 9;
+const restartLabelWidth = 70;
 
 /** Outliers are drawn at most this many chart heights away. */
 const maxOvershoot = 5;
@@ -172,6 +175,37 @@ function drawLabel({ line: { id, color, label }, x, y }: Label, chartWidth: numb
       </text>
     </g>
   );
+}
+
+/** Returns the point at which a curve continues after a restart. Downsampling may have dropped the exact one. */
+function restartIndex({ steps }: MetricCurve, restart: number): number {
+  const index = steps.findIndex((step) => step >= restart);
+  return index < 0 ? steps.length - 1 : index;
+}
+
+/** Draws a labeled vertical line at each restart. positions has their x coordinates, in ascending order. */
+function drawRestartLines(positions: number[], chartWidth: number, height: number) {
+  // Restarts that are close together share a label.
+  const groups: number[][] = [];
+  for (const x of positions) {
+    const group = groups.at(-1);
+    if (group && x - group[0] < restartLabelWidth) group.push(x);
+    else groups.push([x]);
+  }
+
+  return groups.map((group) => {
+    const isLeft = group[0] + restartLabelWidth > chartWidth;
+    return (
+      <g key={group[0]} class="restart">
+        {[...new Set(group)].map((x) => (
+          <line key={x} x1={x} x2={x} y2={height - bottom} stroke="var(--soft)" stroke-dasharray="3 3" />
+        ))}
+        <text x={group[0] + (isLeft ? -4 : 4)} y={9} text-anchor={isLeft ? "end" : "start"}>
+          {group.length > 1 ? `${group.length} restarts` : "restart"}
+        </text>
+      </g>
+    );
+  });
 }
 
 /** Returns the steps that get a tick on the x-axis. Named steps start at 0, and have no ticks between them. */
@@ -285,6 +319,14 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
   };
   const labels = placeLabels(lines, endOf);
 
+  const restartsOf = ({ restarts }: MetricCurve) => (restarts ?? []).filter((step) => isShown(step, zoom));
+  const labeledRestarts = lines.flatMap(({ curve, labelsRestarts }) => (labelsRestarts ? restartsOf(curve) : []));
+  const ringsOf = (curve: MetricCurve) =>
+    restartsOf(curve).flatMap((step) => {
+      const value = curve.values[restartIndex(curve, step)];
+      return value === null ? [] : [[x(curve.steps[restartIndex(curve, step)]), y(value)]];
+    });
+
   return (
     <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>
       {width > 0 && (
@@ -314,6 +356,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
               {stepNames ? stepNames[step]?.slice(0, maxStepNameLength) : formatTick(step)}
             </text>
           ))}
+          {drawRestartLines(labeledRestarts.map(x), right, height)}
           {lines.map(({ id, curve, color, weight }) => (
             <path
               key={id}
@@ -326,6 +369,19 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
               stroke-linecap="round"
             />
           ))}
+          {lines.flatMap(({ id, curve, color }) =>
+            ringsOf(curve).map(([cx, cy], at) => (
+              <circle
+                key={`${id} ${at}`}
+                class="restart-ring"
+                cx={cx}
+                cy={cy}
+                r="3"
+                stroke={color}
+                clip-path={`url(#${clip})`}
+              />
+            )),
+          )}
           {levels.map((level) => (
             <text key={level} x={right} y={y(level) - 4} text-anchor="end" class="level">
               {formatTick(level)}

@@ -1,4 +1,4 @@
-// Interprets and formats the metrics that jobs write to $BERTH_RESULTS/metrics.json.
+// Interprets and formats the metrics that jobs write to their training logs or to $BERTH_RESULTS/metrics.json.
 import type { components } from "../../native.gen";
 
 export type Report = components["schemas"]["MetricsReport"];
@@ -14,7 +14,7 @@ export const hasDiverged = (metric: Metric | undefined) => /^(NaN|-?Infinity)$/.
 export const isNumeric = (metric: Metric) => metric.value !== undefined || hasDiverged(metric);
 
 /** Reports whether a metric measures a job's progress rather than its quality. */
-export const isProgress = (name: string) => /(^|\.)(_?steps?|global_step|iter(ation)?|epoch)$/.test(name);
+export const isProgress = (name: string) => /(^|[./])(_?steps?|global_step|iter(ation)?|epoch)$/.test(name);
 
 /** Guesses from a metric's name whether lower values are better. */
 export function isLowerBetter(name: string): boolean {
@@ -27,8 +27,8 @@ export function isLowerBetter(name: string): boolean {
 export function importanceOf(name: string): number {
   if (isProgress(name)) return -2;
 
-  const isBookkeeping = /(^|[^a-z])(lr|learning.rate|seed|index|time(stamp)?|runtime|seconds)($|[^a-z])/i.test(name);
-  if (isBookkeeping) return -1;
+  const bookkeeping = /(^|[^a-z])(lr|learning.rate|seed|index|time(stamp)?|runtime|seconds?|flos)($|[^a-z])/i;
+  if (bookkeeping.test(name)) return -1;
 
   return datasetScore(name) + kindScore(name);
 }

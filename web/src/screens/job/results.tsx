@@ -10,6 +10,7 @@ import { href } from "../../router";
 import { Chart } from "./chart";
 import { isLive, readMetrics, useMetrics } from "./data";
 import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, titleOf } from "./metrics";
+import { ResumeLink } from "./resume-link";
 import { scaleOf } from "./scale";
 
 /** How many curves, values and files are shown until the user clicks "Show all". */
@@ -83,9 +84,14 @@ export function JobResults({ job }: { job: Instance }) {
       {hasOnlyVolume && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
       {!isLoaded && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
+      {report?.started_over_after && (
+        <p class="warn">
+          Training started over after {report.started_over_after}. <ResumeLink />
+        </p>
+      )}
       {hasNoMetrics && (
         <p class="soft">
-          {isLive(job) ? "No metrics yet" : "No metrics"}. Write lines like{" "}
+          {isLive(job) ? "No metrics yet" : "No metrics"}. Log them with TensorBoard, or write lines like{" "}
           <code>{`{"step": 100, "loss": 0.31}`}</code> to{" "}
           <code>$BERTH_RESULTS/metrics.json</code> to chart them here. <HelpLink to="users/metrics" />
         </p>
@@ -154,7 +160,7 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
       </figcaption>
       <Chart
         label={`${metric.name} chart`}
-        lines={[{ id: metric.name, curve, color: ink, weight: 1.6, dotAt: at }]}
+        lines={[{ id: metric.name, curve, color: ink, weight: 1.6, dotAt: at, labelsRestarts: true }]}
         scale={scaleOf([curve.values])}
         height={130}
         onPoint={(id, at) => (hoveredIndex.value = id ? at : undefined)}

@@ -62,7 +62,7 @@ export function Curves({ view }: { view: SweepView }) {
 
   // Styles a run's line. Only the highlighted run, the best run and the first diverged run are labeled.
   const lineOf = (run: SweepRun): Line => {
-    const line = { id: run.id, curve: curveOf(run)! };
+    const line = { id: run.id, curve: curveOf(run)!, labelsRestarts: run === highlighted };
     if (run === highlighted) return { ...line, color: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
     if (run === best) return { ...line, color: "var(--ink)", weight: 2, label: `task ${run.number}` };
     if (hasFailed(run)) {
@@ -96,6 +96,8 @@ export function Curves({ view }: { view: SweepView }) {
     note = `${describe(highlighted, parameters)} → ${formatMetric(highlighted.metrics.get(goal.name))}`;
   } else if (shown.length < total) {
     note = `Showing ${shown.length} of ${total} tasks, sampled from best to worst`;
+  } else if (shown.some(({ curve }) => curve?.restarts?.length)) {
+    note = "Rings mark restarts";
   }
 
   return (

@@ -11,6 +11,7 @@ import { instanceHref } from "../../router";
 import { sentence } from "../instance/events";
 import { isLive } from "../job/data";
 import { formatNumber, titleOf } from "../job/metrics";
+import { ResumeLink } from "../job/resume-link";
 import { forecastOf, titleOfBest, type SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
@@ -96,6 +97,19 @@ export function Problems({ runs }: { runs: SweepRun[] }) {
         </p>
       ))}
     </>
+  );
+}
+
+/** Says which tasks started their training over after a restart. */
+export function StartOvers({ runs }: { runs: SweepRun[] }) {
+  const affected = runs.filter(({ startedOverAfter }) => startedOverAfter);
+  if (!affected.length) return null;
+
+  const after = affected.length === 1 ? affected[0].startedOverAfter : "a restart";
+  return (
+    <p class="warn">
+      {nameTasks(affected)}: training started over after {after}. <ResumeLink />
+    </p>
   );
 }
 

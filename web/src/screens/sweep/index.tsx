@@ -25,7 +25,7 @@ import { Curves } from "./curves";
 import { chosenMetric, useBudgetForecast, useTasks, useReports } from "./data";
 import { Facts } from "./facts";
 import { Axes, Grid } from "./grid";
-import { Problems, Sentence } from "./headline";
+import { Problems, Sentence, StartOvers } from "./headline";
 import { layoutOf } from "./layout";
 import { bestOf, namesOf, parametersOf, runsOf, usualTimeOf } from "./runs";
 import { RunsTable } from "./table";
@@ -110,6 +110,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
       <Problem of={errorSource} />
       <Remarks instance={{ ...array, price }} onChange={resource.refresh} />
       <Problems runs={runs} />
+      <StartOvers runs={runs} />
       <div class="sweep block">
         <Section
           title={isLoaded ? <MetricChoice view={view} reports={reports} /> : <Skeleton width={120} />}
@@ -186,7 +187,8 @@ function NoMetrics({ array }: { array: Instance }) {
   return (
     <Section title={isLive(array) ? "No metrics yet" : "No metrics"} class="sweep-hint">
       <p class="soft">
-        Write metrics to <code>$BERTH_RESULTS/metrics.json</code> to see them in the grid, charts, and table. In Python:
+        TensorBoard, Hugging Face and CSV logs appear here automatically. You can also write metrics to{" "}
+        <code>$BERTH_RESULTS/metrics.json</code>. In Python:
       </p>
       <pre class="code">{pythonExample}</pre>
     </Section>

@@ -25,6 +25,8 @@ export interface SweepRun {
   problem?: string;
   /** Whether some of the run's metrics may be missing because they couldn't be read. */
   isMissing?: boolean;
+  /** How far training had come before a restart began it again, such as "step 700". */
+  startedOverAfter?: string;
   /** The latest value of the goal metric, and its history. */
   value?: number;
   curve?: MetricCurve;
@@ -83,8 +85,8 @@ export function runsOf(
   const runs = tasks.map((task): SweepRun => {
     const [kind, state] = lookOf(task);
 
-    // If a pending task has a report, it's left over from an earlier attempt.
-    const report = task.status === "PENDING" ? undefined : reportOf.get(task.id);
+    // A pending task's report is from its previous attempt, which the next one continues.
+    const report = reportOf.get(task.id);
     const metrics = new Map(report?.metrics?.map((metric) => [metric.name, metric]));
     const { value, curve } = metrics.get(goal.name) ?? {};
 
@@ -98,6 +100,7 @@ export function runsOf(
       metrics,
       problem: report?.problem,
       isMissing: report?.missing,
+      startedOverAfter: report?.started_over_after,
       value,
       curve,
       time: durationOf(task, now),
@@ -117,7 +120,7 @@ export function runsOf(
 function meritGroup({ merit, kind }: SweepRun): number {
   const hasValue = merit !== undefined;
   if (kind === "failed") return hasValue ? 1 : 3;
-  if (kind === "waiting") return hasValue ? 2 : 4;
+  if (kind === "waiting") return hasValue ? 0 : 4;
   return hasValue ? 0 : 2;
 }
 

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance } from "../../model";
 import { commandOf, joinValues, lineOf, splitValues } from "../job/command";
-import { byImportance, formatNumber, isLowerBetter } from "../job/metrics";
+import { byImportance, formatNumber, isLowerBetter, isProgress, type Report } from "../job/metrics";
 import { scaleOf } from "../job/scale";
 import { layoutOf } from "./layout";
-import { bestOf, forecastOf, titleOfBest, type SweepRun } from "./runs";
+import { bestOf, forecastOf, runsOf, titleOfBest, type SweepRun } from "./runs";
 
 const hour = 3_600_000;
 
@@ -44,6 +44,22 @@ test("a failed task isn't the best, and a task that diverges doesn't flatten the
     ]).high,
     4,
   );
+});
+
+test("each framework's held-out loss decides, and its speed never does", () => {
+  const first = (...names: string[]) => byImportance(names)[0];
+  assert.equal(first("train/loss", "eval/runtime", "eval/samples_per_second", "eval/loss"), "eval/loss");
+  assert.equal(first("eval/samples_per_second", "eval_steps_per_second", "train/loss"), "train/loss");
+  assert.equal(first("train/epoch_loss", "evaluation_loss_vs_iterations", "validation/epoch_loss"), "validation/epoch_loss");
+  assert.ok(isProgress("train/epoch"));
+});
+
+test("a preempted task keeps its place while it waits", () => {
+  const tasks = ["RUNNING", "PENDING"].map((status, at) => ({ id: `t${at}`, name: `grid_${at}`, status }) as Instance);
+  const reports = [2, 1].map((value, at) => ({ instance: `t${at}`, metrics: [{ name: "loss", value }] }) as Report);
+  const goal = { name: "loss", isLowerBetter: true };
+  const runs = runsOf(tasks, reports, goal, 0, ({ status }) => [status === "PENDING" ? "waiting" : "running", status]);
+  assert.equal(bestOf(runs)?.number, 1);
 });
 
 test("waiting tasks follow the running ones", () => {
