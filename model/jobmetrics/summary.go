@@ -54,7 +54,7 @@ type Metric struct {
 	Text  string   `json:"text,omitempty" doc:"last value if it isn't a finite number: NaN, Infinity, -Infinity, true, false or a string"`
 	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
 
-	IsPrivate bool `json:"private,omitempty" doc:"whether the value is from a file that berth found outside the job's results"`
+	IsPrivate bool `json:"private,omitempty" doc:"whether the value is from a file outside the job's results"`
 }
 
 // Curve holds up to MaxPoints values of a metric, including the first, the last and all spikes (see Downsample).
@@ -64,7 +64,7 @@ type Curve struct {
 	Values []*float64 `json:"values" doc:"one value per step; null for NaN or infinity"`
 
 	Restarts  []float64 `json:"restarts,omitempty" doc:"the step of the first value logged after each of the job's latest restarts"`
-	IsPrivate bool      `json:"private,omitempty" doc:"whether any value is from a file that berth found outside the job's results"`
+	IsPrivate bool      `json:"private,omitempty" doc:"whether any value is from a file outside the job's results"`
 }
 
 // Report is the summary of the latest run of a job or array task.

@@ -25,9 +25,9 @@ func jobMetricsCommand(a *cli.App) *cobra.Command {
 		Long: `Show the latest value of each metric for a job, or for every task in an array. This works
 while the job is running and after it finishes. The web UI also plots the values.
 
-berth finds the job's TensorBoard logs, Hugging Face trainer_state.json and CSV logs by
-itself. To report other metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl. The
-file holds a single JSON object, or one object per line.`,
+The job's TensorBoard logs, Hugging Face trainer_state.json and CSV logs are read
+automatically. To report other metrics, write to $BERTH_RESULTS/metrics.json or metrics.jsonl.
+The file holds a single JSON object, or one object per line.`,
 		Example: `  berth job metrics train
   berth job metrics grid --sort val_loss
   berth job metrics grid -o json | jq '.[].metrics'`,
