@@ -2,12 +2,12 @@
 import type { ComponentType } from "preact";
 import { Compare } from "./compare";
 import { Help } from "./help";
-import { Create } from "./create";
 import { Instances, Jobs } from "./instances";
 import { lazy } from "./lazy";
 import { Home } from "./timeline";
 
 const Costs = lazy(async () => (await import("./costs")).Costs);
+const Create = lazy(async () => (await import("./create")).Create);
 const Nodes = lazy(async () => (await import("./nodes")).Nodes);
 const People = lazy(async () => (await import("./people")).People);
 
