@@ -68,6 +68,6 @@ type RunPrice struct {
 	// PaidUntil is a forecast: it changes when other runs start or end.
 	PaidUntil time.Time `json:"paid_until,omitzero" doc:"when the first budget is projected to run out if active runs continue; omitted if no budget will run out"`
 	Budget    string    `json:"budget,omitempty" doc:"budget that runs out first"`
-	Fix       Fix       `json:"fix,omitzero" doc:"command to raise the budgets"`
+	Fix       Fix       `json:"fix,omitzero" doc:"command to raise the budgets; omitted unless one runs out within a day"`
 	Note      string    `json:"note,omitempty" doc:"why a configured price or budget doesn't affect this run"`
 }

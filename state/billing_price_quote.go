@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"time"
 
 	"berth/gpu"
 	"berth/model"
@@ -25,7 +26,13 @@ func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 		return nil
 	}
 
-	p := m.priceOf(run.Workspace, run.Rate, m.ShortfallsOf(run.ID), by)
+	// It no longer matters when a budget would have stopped a run that's already stopping.
+	var shortfalls []billing.Shortfall
+	if run.Desired != model.RunDesiredStopped {
+		shortfalls = m.ShortfallsOf(run.ID)
+	}
+
+	p := m.priceOf(run.Workspace, run.Rate, shortfalls, by)
 	p.Note = cmp.Or(note, m.brokenNote(run))
 	return p
 }
@@ -46,12 +53,20 @@ func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice
 	return m.priceOf(run.Workspace, rate, shortfalls, by)
 }
 
+// budgetAdviceTime is how soon a budget must run out for a price to advise raising it. Any budget runs out eventually
+// under a run that has no max duration, even if that run needs only a second. A day covers a run left on overnight.
+const budgetAdviceTime = 24 * time.Hour
+
 // priceOf builds the result of PriceOf and PriceAt. shortfalls lists the budgets that will run out, earliest first.
 func (m Costs) priceOf(workspace string, rate int64, shortfalls []billing.Shortfall, by Caller) *model.RunPrice {
 	p := &model.RunPrice{Rate: rate}
-	if len(shortfalls) > 0 {
-		p.PaidUntil = shortfalls[0].EndsAt
-		p.Budget = shortfalls[0].Title
+	if len(shortfalls) == 0 {
+		return p
+	}
+
+	p.PaidUntil = shortfalls[0].EndsAt
+	p.Budget = shortfalls[0].Title
+	if p.PaidUntil.Sub(m.at) <= budgetAdviceTime {
 		p.Fix = m.adviseRaise(m.Workspace(workspace), rate, shortfalls, by)
 	}
 	return p

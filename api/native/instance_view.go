@@ -273,6 +273,9 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	if run := v.Run(inst.Run); run != nil && !inst.IsGang() {
 		out.Price = v.CachedCosts().PriceOf(run, v.Caller.StateCaller())
 	}
+	if out.Price != nil && v.CheckOwner(inst) != nil {
+		out.Price.Fix = model.Fix{} // keeping someone else's run going isn't the caller's business
+	}
 	return out
 }
 

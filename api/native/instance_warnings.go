@@ -12,6 +12,10 @@ import (
 
 // instanceWarnings returns the warnings for an instance and its run, most urgent first.
 func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
+	if inst.Desired == model.DesiredDeleted {
+		return nil
+	}
+
 	var warnings []model.Warning
 	if inst.Warning != nil {
 		warnings = append(warnings, *inst.Warning)
@@ -35,6 +39,10 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 
 // runWarnings returns a run's warnings with their fixes, including a warning if a budget will run out soon.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
+	if run.Desired == model.RunDesiredStopped {
+		return nil // nothing can keep the run going anymore
+	}
+
 	// Leave out the stored budget warning, because a fresh forecast replaces it below.
 	warnings := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range warnings {

@@ -39,6 +39,11 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 			out.Denied = denial.Message
 		}
 	}
+
+	// The forecast assumes that the run starts now. Next to a denial, it would add a second date and a second fix.
+	if out.Denied != "" && out.Price != nil {
+		out.Price = &model.RunPrice{Rate: out.Price.Rate}
+	}
 	return out
 }
 

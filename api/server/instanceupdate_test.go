@@ -464,3 +464,24 @@ func TestAdviceOnBudgets(t *testing.T) {
 		}
 	}
 }
+
+// Only someone who manages an instance is told how to keep it running.
+func TestNoBudgetAdviceForAColleaguesInstance(t *testing.T) {
+	r := newRig(t)
+	r.now = func() time.Time { return r.At }
+	anna := access.Principal{User: "anna", Role: model.RoleMember}
+	bob := access.Principal{User: "bob", Role: model.RoleMember}
+	r.request("POST", "workspaces/default/members", `{"user":"anna","role":"member"}`)
+	r.request("POST", "workspaces/default/members", `{"user":"bob","role":"member"}`)
+	r.request("PUT", "prices", `{"resource":"gpu","gpu_type":"*","amount_micro_usd_per_hour":1000000}`)
+	nb := r.create(anna, "nb", "")
+	r.Place(nb.Run)
+	r.request("PATCH", "workspaces/default", `{"limits":{"spending_limit_micro_usd":5000000}}`)
+
+	fixFor := func(caller access.Principal) string {
+		return decode[model.Instance](t, r.requestAs(caller, "GET", "instances/"+nb.ID, ""), 200).Price.Fix.Command
+	}
+	if fixFor(anna) == "" || fixFor(bob) != "" {
+		t.Errorf("the owner is advised to run %q, and her colleague %q", fixFor(anna), fixFor(bob))
+	}
+}

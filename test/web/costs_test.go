@@ -78,5 +78,9 @@ func TestSpendingLimitIsForecast(t *testing.T) {
 	p.do("the sweep", browser.SeeText("runs out around"))
 	p.do("the home screen", browser.Open(p.address("")), browser.SeeText("budget runs out around"))
 	p.do("the form", browser.Open(p.address("create?kind=job")), setValue(`input[name="image"]`, daemon.ImageName), smallSizes,
-		setValue(`textarea[name="command"]`, "sleep {s}"), setValue(`textarea[name="sweep"]`, "s = 1..3"), browser.SeeText("sooner if jobs run in parallel"))
+		setValue(`textarea[name="command"]`, "sleep {s}"), setValue(`textarea[name="sweep"]`, "s = 1..3"), browser.SeeText("Can't start now"))
+
+	// The form has a forecast only for a sweep that can start.
+	d.Run("stop", "grid", "--wait")
+	p.do("the form's forecast", browser.SeeText("sooner if jobs run in parallel"))
 }

@@ -64,7 +64,7 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		{Label: "Ranks", Rows: rows},
 		{Label: "Attempt", Text: strconv.Itoa(gang.Attempts)},
 		{Label: "Exit code", Text: latestRunText(gang, exitText)},
-		{Label: "Rate", Text: priceText(gang.Price)},
+		{Label: "Rate", Text: priceBesideWarnings(gang)},
 		{Label: "Cost", Text: totalCostText(gang)},
 	}
 

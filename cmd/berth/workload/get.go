@@ -185,7 +185,7 @@ func (r *instanceReport) startOverSections() []output.Section {
 
 // explanationSections says why a run is pending or idle, and which network a gang uses.
 func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
-	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network))
+	sections := slices.Concat(queueSections(n, r.Instance, r.Queue), networkSections(r.Network))
 	sections = append(sections, output.Section{Label: "Idle", Text: r.Idle})
 	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) { // don't repeat the status message
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})

@@ -300,7 +300,7 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		{Label: "Environment", IsVerbatim: true, Rows: specEnvRows(&run.Spec)},
 		{Label: "Shares", Rows: shareRows(run)},
 		{Label: "Exit code", Text: exitText(run.Summary())},
-		{Label: "Rate", Text: cmp.Or(priceText(i.Price), rateText(run))},
+		{Label: "Rate", Text: cmp.Or(priceBesideWarnings(i), rateText(run))},
 		{Label: "Cost", Text: cost},
 		{Label: "Queue deadline", Text: output.Time(run.ExpiresAt)},
 		{Label: "Max duration", Text: maxDurationText(run)},

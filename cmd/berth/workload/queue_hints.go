@@ -16,8 +16,8 @@ import (
 // reports this as a model.QueueEntry. Position 0 means that something else, such as a limit, is keeping the run out of
 // the queue.
 
-// queueSections describes a run's place in the queue for berth get. e may be nil.
-func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
+// queueSections describes a run's place in the queue for berth get. e, which is i's entry, may be nil.
+func queueSections(n *cli.NameResolver, i *model.Instance, e *model.QueueEntry) []output.Section {
 	if e == nil || e.Position == 0 {
 		return nil
 	}
@@ -25,10 +25,19 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 	suggestions := output.Map(adviceLines(n, e), func(line string) []string { return []string{line} })
 	return []output.Section{
 		{Label: "Queue position", Text: positionText(e)},
-		{Label: "Expected start", Text: expectedStartText(e)},
+		{Label: "Expected start", Text: startBesideStatus(i, e)},
 		{Label: "Blocked by", Rows: output.Map(e.InTheWay, blockerCells)},
 		{Label: "Suggestions", Rows: suggestions},
 	}
+}
+
+// startBesideStatus is expectedStartText for output that also has the instance's status message. It doesn't repeat
+// that message as the reason why the start time is unknown.
+func startBesideStatus(i *model.Instance, e *model.QueueEntry) string {
+	if e.UnknownBecause != "" && e.UnknownBecause == i.Message {
+		return startCell(e)
+	}
+	return expectedStartText(e)
 }
 
 // blockerCells describes a run that must end before the waiting run can start.
@@ -94,13 +103,7 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 	}
 
 	e := why.Queue
-	when := expectedStartText(e)
-	statusSaysWhy := e.UnknownBecause != "" && e.UnknownBecause == i.Message
-	if statusSaysWhy {
-		when = startCell(e) // the short form, which doesn't repeat why the start time is unknown
-	}
-
-	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, when)
+	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, startBesideStatus(i, e))
 	if e.MaxRate > 0 && e.Array == "" { // an array's price is printed on its own line
 		start += ", up to " + words.Money(e.MaxRate) + "/h"
 	}

@@ -19,6 +19,16 @@ func rateText(r *model.Run) string {
 // priceText returns the hourly price and how long the budget will last at that price, or "" for a free run.
 func priceText(p *model.RunPrice) string { return priceMessage(p).Message }
 
+// priceBesideWarnings is priceText for output that also lists the instance's warnings. It leaves out the forecast if a
+// warning already gives it.
+func priceBesideWarnings(inst *model.Instance) string {
+	hasBudgetWarning := model.Warnings(inst.Warnings).Of(model.ReasonAnyBudget) != nil
+	if inst.Price == nil || !hasBudgetWarning {
+		return priceText(inst.Price)
+	}
+	return priceText(&model.RunPrice{Rate: inst.Price.Rate, Note: inst.Price.Note})
+}
+
 // priceMessage is priceText with the advice kept separate.
 func priceMessage(p *model.RunPrice) message.Text {
 	if p == nil {
@@ -32,8 +42,12 @@ func priceMessage(p *model.RunPrice) message.Text {
 	if p.PaidUntil.IsZero() {
 		return message.Plain(text)
 	}
-	return message.New("%s; %s runs out around %s", text, p.Budget, output.ExpectedTime(p.PaidUntil)).
-		Advise("To keep running: %s", p.Fix)
+
+	forecast := message.New("%s; %s runs out around %s", text, p.Budget, output.ExpectedTime(p.PaidUntil))
+	if p.Fix.Command == "" {
+		return forecast
+	}
+	return forecast.Advise("To keep running: %s", p.Fix)
 }
 
 // printPrice prints the price, if there is one, indented under a status line.

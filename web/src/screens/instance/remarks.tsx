@@ -5,7 +5,7 @@ import { Command } from "../../components/copy";
 import { GiveMore } from "../../components/lifecycle";
 import { Retention } from "../../components/retention";
 import { Fix, isBudget, borrowedText } from "../../components/status";
-import { cores, listOf, percent, size, span, when } from "../../format";
+import { cores, inLocalTime, listOf, percent, size, span, when } from "../../format";
 import { canChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
 import { clause, sentence } from "./events";
@@ -35,7 +35,9 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
   return (
     <div class="remarks">
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
-      {instance.status === "PENDING" && instance.advice && <p class="soft">{about(instance, instance.advice)}</p>}
+      {instance.status === "PENDING" && instance.advice && (
+        <p class="soft">{inLocalTime(about(instance, instance.advice))}</p>
+      )}
       <ContinueElsewhere instance={instance} />
       {remedy && canChange(instance) && (
         <div class="buttons">
