@@ -17,7 +17,7 @@ for (const { draft: entered, command, request } of cases) {
   });
 }
 
-// A new option of the API needs no change of the page.
+// A new option of the API needs only a label.
 test("each option is in the request and in the command", () => {
   const samples: Record<string, string> = { boolean: "true", seconds: "90s", percent: "25%" };
   for (const { path, flag, type, unit = "", words } of allOptions) {

@@ -14,6 +14,7 @@ import type { ShareOnNode, Variable as TemplateVariable, Volume } from "../../mo
 import { SetSecret } from "../people/secrets";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
+import { optionLabels, variableLabels } from "./option-labels";
 
 /** The choices for who can open the instance's web apps, as pairs of a value and its label. */
 const webAccess: [string, string][] = [
@@ -21,9 +22,6 @@ const webAccess: [string, string][] = [
   ["members", "All workspace members"],
   ["public", "Public (no sign-in)"],
 ];
-
-/** Flags that have their own input elsewhere in the form, so "Advanced options" leaves them out. */
-const dedicated = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
 
 /** Setting one of these flags opens the "Environment, secrets, and storage" section. */
 const environmentFlags = ["env", "secret", "share", "volume", "restart", "access web"];
@@ -55,8 +53,9 @@ export function Extras(form: FormProps) {
 
   // "Advanced options" has a generic input for every remaining option.
   const dedicatedForKind = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
-  const hasOwnInput = (flag: string) => dedicated.includes(flag) || dedicatedForKind.includes(flag);
-  const advanced = allOptions.filter(({ flag }) => !hasOwnInput(flag));
+  const advanced = Object.keys(optionLabels)
+    .filter((flag) => !dedicatedForKind.includes(flag))
+    .flatMap((flag) => allOptions.filter((option) => option.flag === flag));
 
   return (
     <>
@@ -148,7 +147,7 @@ export function Variable({ form, variable }: { form: FormProps; variable: Templa
   const defaultText = variable.default ?? (generate ? "generated" : "");
 
   return (
-    <Field label={name.replaceAll("_", " ")} hint={description} problem={form.problem(`template.variables.${name}`)}>
+    <Field label={variableLabels.get(name) ?? name} hint={description} problem={form.problem(`template.variables.${name}`)}>
       {options?.length ? (
         <select value={value} onChange={(event) => set(event.currentTarget.value)}>
           <option value="">{defaultText}</option>

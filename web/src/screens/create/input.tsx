@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { Field } from "../../components/controls";
 import type { Template } from "../../model";
 import { allOptions, type Draft, type Option, spanPattern } from "./draft";
+import { optionLabels, valueLabels } from "./option-labels";
 
 /** The state that all parts of the form share. */
 export interface FormProps {
@@ -96,15 +97,11 @@ export function Lines(props: InputProps & { required?: boolean; rows?: number })
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint, words: enumValues } = option;
 
-  // Derive the label from the flag, so that "gpu-memory" becomes "GPU memory". The form takes sizes in GiB.
-  const phrase = flag.replaceAll("-", " ").replace("gpu", "GPU");
-  const unitSuffix = unit === "MiB" ? " (GiB)" : "";
-  const label = phrase[0].toUpperCase() + phrase.slice(1) + unitSuffix;
-  const props = { form, name: flag, label, hint };
+  const props = { form, name: flag, label: optionLabels[flag], hint: hint[0].toUpperCase() + hint.slice(1) };
 
   if (enumValues || type === "boolean") {
     const values = enumValues ?? ["true", "false"];
-    const choices = values.map((value): [string, string] => [value, value]);
+    const choices = values.map((value): [string, string] => [value, valueLabels[value]]);
     return <Choice {...props} options={[["", "Default"], ...choices]} />;
   }
   if (type === "array") return <Lines {...props} />;
