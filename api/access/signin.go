@@ -79,9 +79,10 @@ func (g *Gate) Register(mux *http.ServeMux) {
 func WorkspacePage(ref string) string { return uiPath + "instances?workspace=" + url.QueryEscape(ref) }
 
 // uiPolicy is the web UI's Content-Security-Policy. It allows only the UI's own files and same-origin requests. Inline
-// styles are allowed because the terminal and the charts use them.
+// styles are allowed because the terminal and the charts use them. Users' images are shown as blobs, after the UI has
+// checked their format and size.
 const uiPolicy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; " +
-	"img-src 'self' data:; font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; " +
+	"img-src 'self' data: blob:; font-src 'self'; manifest-src 'self'; frame-ancestors 'none'; base-uri 'none'; " +
 	"form-action 'self'"
 
 func withUIHeaders(h http.Handler) http.Handler {

@@ -155,3 +155,9 @@ export function listFiles(id: string, path: string) {
   const request = api.GET("/berth/v1/instances/{id}/files/list", { params: { path: { id }, query: { path } } });
   return bodyOf(request) as Promise<Listing>;
 }
+
+/** Starts downloading a file from an instance or a detached volume. */
+export function openFile(id: string, path: string) {
+  const params = { path: { id }, query: { path } };
+  return bodyOf(api.GET("/berth/v1/instances/{id}/files/content", { params, parseAs: "stream" }));
+}

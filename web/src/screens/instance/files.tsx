@@ -1,11 +1,13 @@
 // The Files tab, which works for both running and stopped instances.
 import type { ComponentChildren } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useMemo, useRef } from "preact/hooks";
 import { quote, refOf, workspaceOption } from "../../commands";
+import { Picture } from "../../components/picture";
 import { Empty, Problem } from "../../components/placeholders";
 import { type Column, Table } from "../../components/table";
-import { listFiles, readStartDirectory } from "../../data";
+import { listFiles, openFile, readStartDirectory } from "../../data";
 import { bytes, when } from "../../format";
+import { hasImageName } from "../../images";
 import { useResource } from "../../live";
 import { findWorkspace, canChange } from "../../me";
 import type { FileEntry, Listing, Instance } from "../../model";
@@ -117,13 +119,15 @@ export function Folder(props: FolderProps) {
       <div class="tools plain">
         <Breadcrumbs {...props} />
         <div class="end">
-          {tools}
+          {!isSingleFile && tools}
           <button type="button" class="small" onClick={files.refresh}>
             Refresh
           </button>
-          <a class="button small" href={fileAddress(id, "", path)} download={archiveName}>
-            Download directory
-          </a>
+          {!isSingleFile && (
+            <a class="button small" href={fileAddress(id, "", path)} download={archiveName}>
+              Download directory
+            </a>
+          )}
         </div>
       </div>
       <Problem of={files} />
@@ -203,24 +207,39 @@ function Name({ folder, entry }: { folder: FolderProps; entry: FileEntry }) {
     );
   }
 
+  const download = {
+    href: fileAddress(folder.source.id, "/content", path),
+    download: entry.name,
+    title: `Download ${entry.name}`,
+  };
+  const showsImage = entry.type === "file" && hasImageName(entry.name);
+  const link = showsImage ? { href: folder.linkTo(path) } : download;
+
   return (
     <>
-      <a href={fileAddress(folder.source.id, "/content", path)} download={entry.name} title={`Download ${entry.name}`}>
-        {entry.name}
-      </a>
+      <a {...link}>{entry.name}</a>
       {target}
     </>
   );
 }
 
-const SingleFile = ({ instance, file }: { instance: string; file: Listing }) => (
-  <p>
-    {file.name}, {bytes(file.size_bytes)}, modified {when(file.modified_at)}{" "}
-    <a class="button" href={fileAddress(instance, "/content", file.path)} download={file.name}>
-      Download
-    </a>
-  </p>
-);
+/** Describes one file, and shows it if it's an image. */
+function SingleFile({ instance, file }: { instance: string; file: Listing }) {
+  const { name, path, size_bytes: size = 0 } = file;
+  const image = useMemo(() => ({ path, size, open: () => openFile(instance, path) }), [file]);
+
+  return (
+    <div class="stack">
+      <p>
+        {name}, {bytes(file.size_bytes)}, modified {when(file.modified_at)}{" "}
+        <a class="button" href={fileAddress(instance, "/content", path)} download={name}>
+          Download
+        </a>
+      </p>
+      {hasImageName(name) && <Picture file={image} />}
+    </div>
+  );
+}
 
 /** Shows the path as breadcrumbs, with a link to each parent directory. */
 function Breadcrumbs({ path, linkTo }: FolderProps) {

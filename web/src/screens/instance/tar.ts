@@ -145,16 +145,23 @@ function readField(header: Uint8Array, field: FieldName): string {
 /** Returns the files, directories and symlinks in an archive from the server. Throws if the archive is truncated. */
 export async function untar(archive: Blob): Promise<Entry[]> {
   const entries: Entry[] = [];
+  for await (const entry of readEntries(archive)) entries.push(entry);
+  return entries;
+}
+
+/** Like untar, but yields the complete entries of a truncated archive before it throws. */
+export async function* readEntries(archive: Blob): AsyncGenerator<Entry> {
   let extended: Record<string, string> = {};
   let offset = 0;
 
   for (;;) {
     const block = new Uint8Array(await archive.slice(offset, offset + blockSize).arrayBuffer());
     if (block.length < blockSize) throw new Error("truncated archive");
-    if (block.every((byte) => byte === 0)) return entries;
+    if (block.every((byte) => byte === 0)) return;
 
     const size = parseInt(readField(block, "size"), 8);
     const content = archive.slice(offset + blockSize, offset + blockSize + size);
+    if (content.size !== size) throw new Error("truncated archive");
     offset += blockSize + size + padding(size).length;
 
     const ustarPath = [readField(block, "prefix"), readField(block, "name")].filter(Boolean).join("/");
@@ -163,11 +170,11 @@ export async function untar(archive: Blob): Promise<Entry[]> {
     const type = readField(block, "type");
     if (type === types.file) {
       const mode = parseInt(readField(block, "mode"), 8);
-      entries.push({ path, file: content, isExecutable: !!(mode & ownerExecuteBit) });
+      yield { path, file: content, isExecutable: !!(mode & ownerExecuteBit) };
     } else if (type === types.symlink) {
-      entries.push({ path, link: extended.linkpath ?? readField(block, "linkTarget") });
+      yield { path, link: extended.linkpath ?? readField(block, "linkTarget") };
     } else if (type === types.directory) {
-      entries.push({ path });
+      yield { path };
     } else if (type !== types.extended && type !== types.globalExtended) {
       throw new Error(`unsupported entry ${path}`);
     }

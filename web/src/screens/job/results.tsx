@@ -9,6 +9,7 @@ import { color } from "../../people";
 import { href } from "../../router";
 import { Chart } from "./chart";
 import { isLive, readMetrics, useMetrics } from "./data";
+import { Gallery } from "./gallery";
 import { formatMetric, formatNumber, hasDiverged, importanceOf, type Metric, type Report, titleOf } from "./metrics";
 import { ResumeLink } from "./resume-link";
 import { scaleOf } from "./scale";
@@ -119,6 +120,7 @@ export function JobResults({ job }: { job: Instance }) {
           ))}
         </dl>
       )}
+      {report && <Gallery job={job} report={report} />}
       {files.length > 0 && (
         <ul class="result-files" aria-label="Result files">
           {files.map(({ name, size_bytes, directory }) => (
