@@ -24,7 +24,8 @@ func TestJobFromASubdirectory(t *testing.T) {
 	d.Run("up", "nb", "--image", daemon.ImageName, "--memory", "128MiB", "--storage", "16MiB", "--stop-grace", "1s")
 	d.Execute("nb", `cd /workspace && echo '*.py' >.gitignore && mkdir -p repo/.git repo/src/conf repo/scratch && cd repo &&
 		printf 'secrets.yaml\n/src/conf/prod.json\nscratch/\n' >.gitignore &&
-		touch src/train.py src/secrets.yaml src/conf/prod.json src/conf/base.json scratch/try.py`)
+		mkdir .git/info && echo .token >.git/info/exclude &&
+		touch src/.token src/train.py src/secrets.yaml src/conf/prod.json src/conf/base.json scratch/try.py`)
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/nb?tab=files&path=/workspace/repo/scratch")
 	p.do("a directory that git ignores", browser.ClickText("Run as job"), browser.See(`input[name="include try.py"]`))
@@ -42,7 +43,7 @@ func TestJobGetsWhatTheFormShows(t *testing.T) {
 	d.Prepare()
 	d.Run("up", "nb", "--image", daemon.ImageName, "--memory", "128MiB", "--storage", "16MiB")
 	d.Execute("nb", `cd /workspace && mkdir -p v1 v2/lib/.git && touch v1/old.sh && cd v2 && ln -s ../v1 previous &&
-		echo creds.json >.gitignore && touch new.sh token.txt lib/.env lib/.git/config lib/creds.json lib/model.py`)
+		echo creds.json >.gitignore && touch .python-version new.sh token.txt lib/.env lib/.git/config lib/creds.json lib/model.py`)
 	p := newPage(t, d)
 	p.signIn(d.Client, "instances/nb?tab=files&path=/workspace/v1")
 	p.do("another directory", browser.ClickText("Run as job"), browser.SeeText("old.sh"), browser.Fill(`input[name="name"]`, "train"), smallSizes,
@@ -51,7 +52,7 @@ func TestJobGetsWhatTheFormShows(t *testing.T) {
 		browser.WaitFor(`sessionStorage["berth-create-job"].includes("token.txt")`), reload, browser.SeeText("new.sh"))
 	p.do("a mistyped parameter", setValue(`textarea[name="sweep"]`, "lr = 1, 2"), browser.SeeText("doesn't use {lr}"), setValue(`textarea[name="sweep"]`, ""))
 	p.do("a link that would break", browser.ClickText("Submit job"), browser.SeeText("Symlink previous points to ../v1"))
-	p.do("the job", browser.Click(`input[name="include previous"]`), browser.ClickText("Submit job"), browser.SeeText("got ./lib/model.py ./new.sh end"))
+	p.do("the job", browser.Click(`input[name="include previous"]`), browser.ClickText("Submit job"), browser.SeeText("got ./.gitignore ./.python-version ./lib/model.py ./new.sh end"))
 	p.do("share its results", browser.ClickText("Share"), browser.ClickText("Share results with workspace"), browser.SeeText("Make results private"))
 	if job := daemon.RunJSON[model.Instance](d, "get", "train"); job.ResultsAccess != "members" {
 		t.Errorf("results access is %q", job.ResultsAccess)
@@ -70,4 +71,34 @@ func TestJobGetsWhatTheFormShows(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.do("a folder that changed", browser.ClickText("Submit job"), browser.SeeText("Choose the folder again."))
+}
+
+// The form says that it ignores berth.yaml, and leads to a terminal where the CLI reads it.
+func TestFormOffersTheCLIForBerthYAML(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("up", "nb", "--image", daemon.ImageName, "--cpus", "0.5", "--memory", "256MiB", "--storage", "16MiB", "--stop-grace", "1s")
+	d.Execute("nb", `mkdir "/workspace/my code" && cd "/workspace/my code" && touch train.py .python-version .envrc &&
+		printf 'cpus: 0.1\nmemory: 128MiB\nstorage: 16MiB\nenv: [SOURCE=yaml]\n' >berth.yaml`)
+	p := newPage(t, d)
+
+	p.signIn(d.Client, "create?kind=job")
+	dir := p.writeFiles("laptop", map[string]string{"berth.yaml": "gpus: 1", "train.py": ""})
+	p.do("a local folder", setValue(`select[name="code"]`, "computer"), browser.SeeText("Choose folder"),
+		chromedp.SetUploadFiles(`input[aria-label="Choose folder"]`, []string{dir}), browser.SeeText("This form ignores berth.yaml"))
+	p.checkWindows("yaml-in-folder")
+	p.do("a notebook that can submit jobs", browser.ClickText("Start a notebook"), browser.SeeText("--api jobs"),
+		browser.SeeText("Process limit"), browser.Script(`document.querySelector("fieldset.others").scrollIntoView()`))
+	p.checkWindows("advanced-options")
+
+	p.do("a directory in a notebook", browser.Open(p.address("instances/nb?tab=files&path=/workspace/my+code")),
+		browser.ClickText("Run as job"), browser.ClickText("Allow jobs"), browser.SeeText("Restart nb"))
+	p.checkWindows("yaml-in-notebook")
+	d.Run("restart", "nb", "--wait")
+
+	p.do("the terminal", browser.ClickText("Open terminal"), browser.SeeText("cd '/workspace/my code' && berth run"),
+		browser.Script(`document.querySelector('.xterm-helper-textarea').focus()`),
+		browser.Type("first --trust -- env | grep SOURCE=\r"), browser.SeeText("SOURCE=yaml"))
 }

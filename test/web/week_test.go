@@ -134,7 +134,7 @@ func (p *page) runLocalFolder() {
 		setValue(`textarea[name="command"]`, "bin/go"), setValue(`select[name="code"]`, "computer"), browser.SeeText("Choose folder"),
 		browser.ClickText("Submit job"), browser.SeeText("No code selected"))
 	p.do("a folder", chromedp.SetUploadFiles(`input[aria-label="Choose folder"]`, []string{dir}), browser.SeeText("Found 4 files"),
-		browser.ClickText("Submit job"), browser.SeeText("finished successfully"), browser.SeeText("files: bin train.py | token length: 0"))
+		browser.ClickText("Submit job"), browser.SeeText("finished successfully"), browser.SeeText("files: .gitignore bin train.py | token length: 0"))
 }
 
 func (p *page) compareJobs() {

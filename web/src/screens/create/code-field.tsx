@@ -15,10 +15,12 @@ import type { CreateInstanceRequest } from "../../model";
 import type { Resource } from "../../resource";
 import type { Entry } from "../instance/tar";
 import { FileButton } from "../instance/uploads";
-import { checkLinks, isSkippedByDefault, readFromInstance, uploadCode, withModes, withoutIgnored } from "./code";
+import { checkLinks, readFromInstance, uploadCode, withModes } from "./code";
 import { directoryName, type Draft, fromComputer } from "./draft";
 import { readIgnoreRules } from "./ignore-rules";
 import { Choice, type FormProps, Text } from "./input";
+import { isSkippedByDefault, withoutIgnored } from "./selection";
+import { settingsFile, SettingsFileNotice } from "./settings-file";
 
 /** A file or directory at the top of the code's directory. */
 interface Item {
@@ -29,6 +31,8 @@ interface Item {
 /** The code that the user picked, whatever its source. */
 interface Source {
   items: Item[];
+  /** Whether the directory has a berth.yaml, even one that isn't uploaded. */
+  hasSettingsFile: boolean;
   /** Shown below the list, to tell the user what was left out. */
   note?: string;
   /** Reads the items with these names, including the contents of directories. */
@@ -46,7 +50,8 @@ export interface Code {
   upload: () => Promise<Partial<CreateInstanceRequest>>;
 }
 
-const skippedFiles = ".git, credential files such as .env, and whatever .gitignore or .berthignore excludes";
+const skippedFiles =
+  ".git, credential files such as .env, a home directory's hidden files, and whatever .gitignore or .berthignore excludes";
 
 /** Returns the first component of an entry's path. */
 const topName = ({ path }: Entry) => path.split("/")[0];
@@ -55,7 +60,8 @@ const topName = ({ path }: Entry) => path.split("/")[0];
 async function readFolder(picked: Entry[]): Promise<Source> {
   // The browser's paths start with the folder's own name, so strip that.
   const relative = picked.map((entry) => ({ ...entry, path: entry.path.slice(topName(entry).length + 1) }));
-  const kept = await withoutIgnored(relative);
+  const ignoresCase = /Mac|Win/.test(navigator.platform); // as their filesystems usually do
+  const kept = await withoutIgnored(relative, ignoresCase);
 
   const items = new Map<string, Item>();
   for (const entry of kept) {
@@ -70,6 +76,7 @@ async function readFolder(picked: Entry[]): Promise<Source> {
 
   return {
     items: [...items.values()],
+    hasSettingsFile: relative.some(({ path }) => path === settingsFile),
     note,
     read: (names) => withModes(kept.filter((entry) => names.includes(topName(entry)))),
   };
@@ -93,6 +100,7 @@ async function readDirectory(id: string, path: string): Promise<Source> {
 
   return {
     items: offered.map(({ name, type }) => ({ name, isDirectory: type === "directory" })),
+    hasSettingsFile: entries.some(({ name }) => name === settingsFile),
     note: `Skipped: ${skippedFiles}. Packages you installed aren't copied, so install them in the command.`,
     read: async (names) => {
       const chosen = offered.filter(({ name }) => names.includes(name));
@@ -239,6 +247,9 @@ export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
           )}
           <Problem of={code.source} />
           {fromInstance && !source && !code.source.error.value && <Skeleton width={240} />}
+          {source?.hasSettingsFile && (instance || !fromInstance) && (
+            <SettingsFileNotice instance={instance} path={path} onChange={selected.refresh} />
+          )}
           {source && <Items source={source} code={code} />}
         </div>
       )}

@@ -13,61 +13,6 @@ const tooLarge = () =>
     "too_large",
   );
 
-const generatedDirectories = ["venv", "node_modules", "__pycache__", "lost+found"];
-
-/** Whether to leave out a top-level item unless the user checks it. Hidden files often hold tokens or caches. */
-export const isSkippedByDefault = (name: string) => name.startsWith(".") || generatedDirectories.includes(name);
-
-/** Names that almost always hold credentials. A test in cmd/berth/folder checks that the CLI has the same pattern. */
-const credentialFile =
-  /^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$/i;
-
-export const ignoreFiles = [".gitignore", ".berthignore"];
-
-/** Returns the entries to upload: all but .git, credential files, and whatever the ignoreFiles exclude. */
-export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
-  const { default: ignore } = await import("ignore");
-
-  // Collect the rules of each directory, keyed by its path with a trailing slash.
-  const rules = new Map<string, ReturnType<typeof ignore>>();
-  for (const name of ignoreFiles) {
-    for (const { path, file } of entries) {
-      const isIgnoreFile = path === name || path.endsWith(`/${name}`);
-      if (!file || !isIgnoreFile) continue;
-
-      const directory = path.slice(0, -name.length);
-      const rule = rules.get(directory) ?? ignore({ ignorecase: false, allowRelativePaths: true });
-      rule.add(await file.text());
-      rules.set(directory, rule);
-    }
-  }
-
-  // As in Git, the rules of a subdirectory override those of its parents.
-  const outermostFirst = [...rules].sort(([a], [b]) => a.length - b.length);
-  const isIgnored = ({ path, file, link }: Entry) => {
-    // A pattern such as "build/" only matches a path that ends in a slash.
-    const isDirectory = !file && !link;
-    const suffix = isDirectory ? "/" : "";
-
-    let result = false;
-    for (const [directory, rule] of outermostFirst) {
-      if (!path.startsWith(directory)) continue;
-
-      const { ignored, unignored } = rule.test(path.slice(directory.length) + suffix);
-      if (ignored || unignored) result = ignored;
-    }
-    return result;
-  };
-
-  return entries.filter((entry) => !isIgnored(entry) && !isNeverUploaded(entry));
-}
-
-function isNeverUploaded({ path, file }: Entry): boolean {
-  const names = path.split("/");
-  if (names.includes(".git")) return true;
-  return !!file && credentialFile.test(names.at(-1)!);
-}
-
 /** Marks scripts as executable. Browsers don't reveal file modes, so scripts are recognized by their "#!". */
 export function withModes(entries: Entry[]) {
   const marked = entries.map(async (entry) => {

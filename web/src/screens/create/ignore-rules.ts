@@ -1,9 +1,10 @@
-// Reads the .gitignore and .berthignore files that apply to a directory in an instance.
+// Reads the ignore files that apply to a directory in an instance.
 import type { ApiError } from "../../api";
 import { listFiles } from "../../data";
 import type { FileEntry } from "../../model";
 import type { Entry } from "../instance/tar";
-import { ignoreFiles, readFromInstance, withoutIgnored } from "./code";
+import { readFromInstance } from "./code";
+import { ignoreFiles, withoutIgnored } from "./selection";
 
 const withPrefix = (prefix: string, entry: Entry) => ({ ...entry, path: prefix + entry.path });
 
@@ -25,15 +26,19 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
   // parents[depth] lists the ancestor at that depth, starting with "/".
   let parents: FileEntry[][] = [];
   if (!isRepositoryRoot(listing)) {
-    parents = await Promise.all(names.map((_, depth) => listParent(id, pathAt(depth))));
+    parents = await Promise.all(names.map((_, depth) => listIfReadable(id, pathAt(depth))));
   }
 
   // Downloads the ignore files at one depth, and gives them absolute paths. One level below the last parent is the
   // directory itself, whose contents are in listing.
   const readRules = async (depth: number) => {
-    const files = (parents[depth] ?? listing).filter(({ name }) => ignoreFiles.includes(name));
-    const entries = await readFromInstance(id, pathAt(depth), files);
-    return entries.map((entry) => withPrefix(withTrailingSlash(pathAt(depth)), entry));
+    const entries = parents[depth] ?? listing;
+    const rules = await readNamed(id, pathAt(depth), entries, ignoreFiles);
+    if (!isRepositoryRoot(entries)) return rules;
+
+    const infoDirectory = `${withTrailingSlash(pathAt(depth))}.git/info`;
+    const exclude = await readNamed(id, infoDirectory, await listIfReadable(id, infoDirectory), ["exclude"]);
+    return [...rules, ...exclude];
   };
 
   // Outside a repository, the parents' ignore files don't apply.
@@ -59,11 +64,18 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
   };
 }
 
+/** Downloads those of a directory's entries that have one of the given names, and gives them absolute paths. */
+async function readNamed(id: string, directory: string, listing: FileEntry[], names: string[]): Promise<Entry[]> {
+  const files = listing.filter(({ name }) => names.includes(name));
+  const entries = await readFromInstance(id, directory, files);
+  return entries.map((entry) => withPrefix(withTrailingSlash(directory), entry));
+}
+
 /**
- * Lists a parent directory. A directory that the container's user can't read counts as empty, so it adds no rules. Any
- * other error must stop the upload, which could otherwise include files that the user meant to exclude.
+ * Lists a directory that may have rules. One that's missing, or that the container's user can't read, counts as empty.
+ * Any other error must stop the upload, which could otherwise include files that the user meant to exclude.
  */
-async function listParent(id: string, path: string): Promise<FileEntry[]> {
+async function listIfReadable(id: string, path: string): Promise<FileEntry[]> {
   try {
     const { entries } = await listFiles(id, path);
     return entries ?? [];

@@ -47,3 +47,7 @@ export function useSaved(draft: Draft, template: Template | undefined) {
 
 /** Discards the saved draft, so that the next form starts empty. */
 export const forget = (kind: Draft["kind"]) => sessionStorage.removeItem(keyOf(kind));
+
+/** Replaces the saved draft, so that the next form starts with these flags. */
+export const preset = (kind: Draft["kind"], flags: Draft["flags"]) =>
+  sessionStorage.setItem(keyOf(kind), JSON.stringify({ flags }));

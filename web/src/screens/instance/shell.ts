@@ -9,6 +9,7 @@ import { FitAddon } from "@xterm/addon-fit";
 import { type ITheme, Terminal } from "@xterm/xterm";
 import { shellCommand } from "../../commands";
 import { type End, openTerminal, type Process } from "../../exec";
+import { takeSuggestedInput } from "./suggested-input";
 
 export interface Shell {
   /** Reattaches to the terminal, or opens a new shell if the last one has exited. */
@@ -194,6 +195,10 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
       failures = 0;
       process.resize(sizeOf(terminal));
       onState("open");
+
+      // A full-screen program, such as an editor, would take the text for its own commands.
+      const suggested = terminal.buffer.active.type === "normal" && takeSuggestedInput(instance);
+      if (suggested) process.write(new TextEncoder().encode(suggested));
     }
     return true;
   });

@@ -1,0 +1,128 @@
+// Decides which files go into a job's upload. This is the browser's version of the CLI's rules (ignoreRules in
+// cmd/berth/folder). The tests of both run the cases in testdata/uploads.json.
+//
+// The browser knows less than the CLI: it can't ask git which files are tracked, read the user's global ignore file, or
+// tell where the home directory is. When in doubt, it leaves a file out.
+import type { Ignore } from "ignore";
+import { ApiError } from "../../api";
+import type { Entry } from "../instance/tar";
+
+/** Environments, caches and leftovers, which are large and of no use to a job. */
+const generated = /^(\.?venv|node_modules|__pycache__|lost\+found|\.ipynb_checkpoints|\.Trash-\d+|\.berth-sync)$/;
+
+/** Personal settings, which can hold tokens. People often list them only in their global ignore file. */
+const personal = /^\.(envrc|env\.(?!example$|sample$|template$).*|direnv|idea|vscode|claude|cursor|mcp\.json|npmrc|cache|config|local|docker)$/;
+
+/** Whether to leave out a top-level item unless the user checks it. */
+export const isSkippedByDefault = (name: string) => generated.test(name) || personal.test(name);
+
+/** Names that almost always hold credentials. A test in cmd/berth/folder checks that the CLI has the same pattern. */
+const credentialFile =
+  /^(\.env(\.(local|dev|development|prod|production))?|\.(netrc|pypirc|pgpass|git-credentials)|id_(rsa|ecdsa|ed25519)|kaggle\.json)$/i;
+
+/** A directory that contains one of these is taken for a home directory, whose hidden files hold the user's logins. */
+const signOfHome = /^\.(ssh|aws|kube|gnupg|gitconfig|jupyter|ipython|profile|bashrc|zshrc|(bash|zsh)_\w+)$/;
+
+/** Home directories in a container. */
+const homePath = /^\/(root|home\/[^/]+)\/$/;
+
+export const ignoreFiles = [".gitignore", ".berthignore"];
+
+/** The ignore file that a repository doesn't share with its clones. */
+const excludeFile = ".git/info/exclude";
+
+/** Splits a path into its directory, with the trailing slash, and its name. */
+function split(path: string): [directory: string, name: string] {
+  const nameStart = path.lastIndexOf("/") + 1;
+  return [path.slice(0, nameStart), path.slice(nameStart)];
+}
+
+/** The patterns of one kind of ignore file, keyed by the directory that they apply to. */
+type Rules = Map<string, Ignore>;
+
+/** Reads the ignore files with the given names. Within a directory, a later name overrides an earlier one. */
+async function readRules(entries: Entry[], names: string[], ignoresCase: boolean): Promise<Rules> {
+  const { default: ignore } = await import("ignore");
+
+  const rules: Rules = new Map();
+  for (const name of names) {
+    for (const { path, file, link } of entries) {
+      if (path !== name && !path.endsWith(`/${name}`)) continue;
+
+      // Going on without the rules would upload the files that they protect. NUL bytes suggest UTF-16.
+      const text = (await file?.text()) ?? "";
+      if (link || text.includes("\0")) {
+        throw new ApiError(`Can't tell which files to ignore: ${path} must be a regular UTF-8 file.`, "invalid");
+      }
+
+      const directory = path.slice(0, -name.length);
+      const patterns = rules.get(directory) ?? ignore({ ignorecase: ignoresCase, allowRelativePaths: true });
+      rules.set(directory, patterns.add(text));
+    }
+  }
+
+  // As in Git, the rules of a subdirectory override those of its parents, so they come last.
+  return new Map([...rules].sort(([a], [b]) => a.length - b.length));
+}
+
+/** Returns what the last matching pattern says about a path. A directory's path must end in a slash. */
+function match(rules: Rules, path: string): "ignored" | "included" | undefined {
+  let result: ReturnType<typeof match>;
+  for (const [directory, patterns] of rules) {
+    if (path === directory || !path.startsWith(directory)) continue;
+
+    const { ignored, unignored } = patterns.test(path.slice(directory.length));
+    if (ignored) result = "ignored";
+    if (unignored) result = "included";
+  }
+  return result;
+}
+
+/** Returns the directories that seem to be home directories. */
+function findHomes(entries: Entry[]): Set<string> {
+  const homes = new Set<string>();
+  for (const { path } of entries) {
+    let directory = "";
+    for (const name of path.split("/")) {
+      if (signOfHome.test(name) || homePath.test(directory)) homes.add(directory);
+      directory += `${name}/`;
+    }
+  }
+  return homes;
+}
+
+/** "forced" is for a directory that git ignores but a .berthignore includes, and for everything in it. */
+type Verdict = "skipped" | "kept" | "forced";
+
+/** Returns the entries to upload. The ignore files must be among them. */
+export async function withoutIgnored(entries: Entry[], ignoresCase = false): Promise<Entry[]> {
+  const gitRules = await readRules(entries, [excludeFile, ".gitignore"], ignoresCase);
+  const berthRules = await readRules(entries, [".berthignore"], ignoresCase);
+  const homes = findHomes(entries);
+
+  const judge = (path: string, isDirectory: boolean): Verdict => {
+    const [directory, name] = split(path);
+    const parent = judgeDirectory(directory);
+    if (parent === "skipped") return "skipped";
+
+    const isBookkeeping = name.toLowerCase() === ".git" || name.startsWith(".berth-results");
+    const mayHaveCredentials = (!isDirectory && credentialFile.test(name)) || (homes.has(directory) && name[0] === ".");
+    if (isBookkeeping || mayHaveCredentials) return "skipped";
+
+    // A .berthignore overrides every .gitignore, even one in a subdirectory.
+    const key = isDirectory ? `${path}/` : path;
+    const berthRule = match(berthRules, key);
+    if (berthRule === "ignored") return "skipped";
+    if (parent === "forced" || match(gitRules, key) !== "ignored") return parent;
+    return berthRule === "included" ? "forced" : "skipped";
+  };
+
+  const directories = new Map<string, Verdict>([["", "kept"]]);
+  const judgeDirectory = (directory: string): Verdict => {
+    const verdict = directories.get(directory) ?? judge(directory.slice(0, -1), true);
+    directories.set(directory, verdict);
+    return verdict;
+  };
+
+  return entries.filter(({ path, file, link }) => judge(path, !file && !link) !== "skipped");
+}
