@@ -1,0 +1,105 @@
+package outputs
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"berth/internal/words"
+)
+
+// Outcome says what became of a job's outputs.
+type Outcome struct {
+	// HasCollected is set if the results include files that berth chose by itself.
+	HasCollected bool
+	// LeftOut names the largest outputs that aren't among the results, for the user. It's empty if there are none.
+	LeftOut string
+	// Incomplete is set if berth left them out, as opposed to the user choosing other results.
+	Incomplete bool
+	// Warning is a message for the job's log, or empty.
+	Warning string
+}
+
+// outcomeOf describes a plan that has been carried out. linkErr is why some of its files couldn't be linked, or nil.
+func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
+	leftOut := slices.Concat(p.tooLarge, p.others)
+	if linkErr != nil {
+		leftOut = append(leftOut, p.taken...)
+	}
+	if linkErr != nil && p.named {
+		leftOut = append(leftOut, entry{name: p.source, isDir: true, uncounted: true})
+	}
+
+	o := Outcome{
+		HasCollected: len(v.Collected) > 0,
+		LeftOut:      v.describe(leftOut),
+		Incomplete:   linkErr != nil || (p.collects() && len(leftOut) > 0),
+	}
+
+	var warnings []string
+	if v.Job.ResultsDir != "" && p.collects() {
+		warnings = append(warnings, fmt.Sprintf("--results directory %q has no files on the job's volume", v.Job.ResultsDir))
+	}
+	if o.Incomplete {
+		const advice = "To download them: `berth cp JOB:PATH DIRECTORY`"
+		warning := fmt.Sprintf("not in the results, and not backed up: %s. %s. %s", o.LeftOut, explain(p, linkErr), advice)
+		warnings = append(warnings, warning)
+	}
+	o.Warning = strings.Join(warnings, "; ")
+	return o
+}
+
+// explain says why berth has left outputs out.
+func explain(p *plan, linkErr error) string {
+	switch {
+	case linkErr != nil:
+		return "Adding them failed: " + withoutPaths(linkErr).Error()
+	case len(p.tooLarge) > 0:
+		return fmt.Sprintf("Without --results DIR, results are limited to %s and %d files", words.Bytes(MaxBytes), MaxFiles)
+	default:
+		return "Results come from $BERTH_RESULTS, and then from the working directory"
+	}
+}
+
+// withoutPaths removes the names on the volume from an error, since they mean nothing to the user.
+func withoutPaths(err error) error {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return pathErr.Err
+	}
+	if linkErr, ok := errors.AsType[*os.LinkError](err); ok {
+		return linkErr.Err
+	}
+	return err
+}
+
+// describe names the largest entries, as in "checkpoints/ (50 GiB), data/ (3 GiB)".
+func (v *volume) describe(entries []entry) string {
+	const maxNamed = 3
+
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.bytes, a.bytes) })
+	workDir := v.Job.pathOf(v.workDir())
+
+	var parts []string
+	for _, e := range entries[:min(len(entries), maxNamed)] {
+		name := strings.TrimPrefix(v.Job.pathOf(e.name), workDir+"/")
+		name = fmt.Sprintf("%.60s", words.Sanitize(strings.ToValidUTF8(name, "?")))
+		if e.isDir {
+			name += "/"
+		}
+
+		if !e.uncounted {
+			name += " (" + words.Bytes(e.bytes) + ")"
+		}
+		parts = append(parts, name)
+	}
+
+	text := strings.Join(parts, ", ")
+	if len(entries) > maxNamed {
+		text += fmt.Sprintf(" and %d more", len(entries)-maxNamed)
+	}
+	return text
+}
