@@ -1,0 +1,159 @@
+package archive
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+)
+
+// A job's results can include files that berth collected by itself, which not every reader of the results may see. A
+// node starts such an archive with a mark: a global header that lists the other, "declared" top-level entries. The mark
+// is part of the archive, so that it's also right for a backup, however old. Servers remove it.
+
+const (
+	markName       = "berth-collected"
+	declaredRecord = "BERTH.declared" // the names, separated by slashes, in base64
+	tarBlockSize   = 512
+)
+
+// MarkCollected returns a writer that puts the mark before the archive that's written to it. It writes nothing to w
+// until the archive starts.
+func MarkCollected(w io.Writer, declared []string) io.Writer {
+	return &marker{w: w, declared: declared}
+}
+
+type marker struct {
+	w        io.Writer
+	declared []string
+	marked   bool
+}
+
+func (m *marker) Write(p []byte) (int, error) {
+	if !m.marked && len(p) > 0 {
+		m.marked = true
+		if err := m.writeMark(); err != nil {
+			return 0, err
+		}
+	}
+	return m.w.Write(p)
+}
+
+func (m *marker) writeMark() error {
+	names := base64.StdEncoding.EncodeToString([]byte(strings.Join(m.declared, "/")))
+	header := &tar.Header{
+		Typeflag:   tar.TypeXGlobalHeader,
+		Name:       markName,
+		PAXRecords: map[string]string{declaredRecord: names},
+	}
+
+	out := tar.NewWriter(m.w)
+	if err := out.WriteHeader(header); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+// CopyResults calls write to produce an archive of results, and copies it to w without the mark. Unless withCollected is
+// set, it also leaves out the collected files, and reports whether there were any.
+func CopyResults(w io.Writer, write func(io.Writer) error, withCollected bool) (withheld bool, err error) {
+	reader, writer := io.Pipe()
+	written := make(chan error, 1)
+	go func() {
+		err := write(writer)
+		writer.CloseWithError(err)
+		written <- err
+	}()
+
+	in := bufio.NewReaderSize(reader, bufferSize)
+	declared, err := readMark(in)
+	withheld = declared != nil && !withCollected
+	switch {
+	case err != nil:
+	case withheld:
+		err = copyDeclared(w, in, declared)
+	default:
+		_, err = io.Copy(w, in)
+	}
+
+	reader.CloseWithError(err) // unblocks write if the copy failed
+	if writeErr := <-written; writeErr != nil {
+		return withheld, writeErr
+	}
+	return withheld, err
+}
+
+// readMark consumes an archive's mark, and returns the set of declared entries. That's nil if there is no mark.
+func readMark(in *bufio.Reader) (declared map[string]bool, err error) {
+	// Look at one more byte at a time, so that the start of an archive without a mark isn't held back.
+	for n := 1; n <= len(markName); n++ {
+		start, _ := in.Peek(n) // the next read returns the error again
+		if string(start) != markName[:n] {
+			return nil, nil
+		}
+	}
+
+	var mark bytes.Buffer
+	header, err := tar.NewReader(io.TeeReader(in, &mark)).Next()
+	if err != nil {
+		return nil, fmt.Errorf("read archive: %w", err)
+	}
+	padding := -mark.Len() & (tarBlockSize - 1)
+	if _, err := in.Discard(padding); err != nil {
+		return nil, fmt.Errorf("read archive: %w", err)
+	}
+
+	names, err := base64.StdEncoding.DecodeString(header.PAXRecords[declaredRecord])
+	if err != nil {
+		return nil, fmt.Errorf("read archive: %w", err)
+	}
+	declared = map[string]bool{}
+	for name := range strings.SplitSeq(string(names), "/") {
+		declared[name] = true
+	}
+	return declared, nil
+}
+
+// copyDeclared copies an archive of a directory, with only the declared entries in it.
+func copyDeclared(w io.Writer, from io.Reader, declared map[string]bool) error {
+	in := tar.NewReader(from)
+	out := tar.NewWriter(w)
+	wanted := false
+	for {
+		entry, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+
+		// A global header belongs to the file before it (see sizeRecord).
+		if entry.Typeflag != tar.TypeXGlobalHeader {
+			_, relPath, _ := strings.Cut(path.Clean(entry.Name), "/")
+			top, _, _ := strings.Cut(relPath, "/")
+			wanted = top == "" || declared[top]
+		}
+		if !wanted {
+			continue
+		}
+
+		if err := out.WriteHeader(entry); err != nil {
+			return err
+		}
+		if _, err := io.Copy(out, in); err != nil { // #nosec G110 -- the archive isn't compressed
+			return err
+		}
+	}
+
+	if err := out.Close(); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, from) // lets the archive's writer finish
+	return err
+}

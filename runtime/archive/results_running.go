@@ -1,0 +1,35 @@
+package archive
+
+import (
+	"io"
+	"path"
+	"strings"
+)
+
+// ListOutputs encodes relative paths for PackWithOutputs. The path "." stands for the whole directory.
+func ListOutputs(relPaths []string) io.Reader {
+	return strings.NewReader(strings.Join(relPaths, "\x00"))
+}
+
+// PackWithOutputs packs the results of a running job. It's like Pack, but also puts the files of outputs that are in
+// list into the directory of results. list comes from ListOutputs.
+func PackWithOutputs(w io.Writer, report func(error), results, outputs Source, list io.Reader) error {
+	text, err := io.ReadAll(list)
+	if err != nil {
+		return err
+	}
+
+	if string(text) != "." {
+		wanted := map[string]bool{}
+		for relPath := range strings.SplitSeq(string(text), "\x00") {
+			for ; !wanted[relPath]; relPath = path.Dir(relPath) {
+				wanted[relPath] = true
+			}
+		}
+		outputs.IsIgnored = func(relPath string, _ bool) bool { return !wanted[relPath] }
+	}
+
+	outputs.Name = results.Name
+	_, err = Pack(w, report, results, outputs)
+	return err
+}
