@@ -24,6 +24,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		MaxLogBytes:   a.cfg.MaxLogBytes,
 		Instructions:  a.deletionInstructions,
 		Unlocked:      a.retryWaitingRuns,
+		Mounted:       a.linkPendingOutputs,
 		Unmounted:     a.reportIdleVolume,
 		Crash:         a.cfg.Crash,
 		RemoveUploads: a.removeUploads,

@@ -78,7 +78,10 @@ func (r *runner) releaseDisk(ctx context.Context, id string) error {
 	}
 
 	a.freeInputs(ctx, id)
-	r.packResults(ctx, id)
+	if volume, err := a.cfg.Volumes.Inspect(ctx, id); err == nil && volume.Mounted {
+		a.linkPendingOutputs(ctx, id, volume.Path)
+		r.packResults(ctx, id, volume.Path)
+	}
 	return a.cfg.Volumes.Unmount(ctx, id)
 }
 

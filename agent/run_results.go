@@ -2,16 +2,17 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"berth/agent/containerspec"
-	"berth/agent/locks"
+	"berth/agent/results"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/runtime"
 	"berth/runtime/logwriter"
+	"berth/runtime/outputs"
 	"berth/runtime/resultfiles"
 )
 
@@ -25,7 +26,14 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 	if err != nil {
 		return nil, err
 	}
-	return a.results.Get(ctx, request, volumeDirs), nil
+
+	summaries := a.results.Get(ctx, request, volumeDirs)
+	if request.Curve == jobmetrics.Everything { // other requests don't list files
+		for run, dir := range volumeDirs {
+			summaries = a.withRunningOutputs(summaries, run, dir)
+		}
+	}
+	return summaries, nil
 }
 
 // volumeDirsOfRuns returns where the volumes of the runs that have started are mounted, keyed by run.
@@ -57,31 +65,34 @@ func (a *Agent) volumeDirsOfRuns(ctx context.Context, runs []string) (map[string
 	return dirs, nil
 }
 
+// withRunningOutputs adds the outputs of a running job to its summary, which may not be in the list yet.
+func (a *Agent) withRunningOutputs(summaries []jobmetrics.Summary, run, volumeDir string) []jobmetrics.Summary {
+	if a.results.IsSaved(run) {
+		return summaries
+	}
+	if i := slices.IndexFunc(summaries, func(s jobmetrics.Summary) bool { return s.Run == run }); i >= 0 {
+		results.AddOutputs(&summaries[i], volumeDir)
+		return summaries
+	}
+
+	summary := jobmetrics.Summary{Run: run}
+	results.AddOutputs(&summary, volumeDir)
+	if summary.IsEmpty() {
+		return summaries
+	}
+	return append(summaries, summary)
+}
+
 func resultsDir(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
 
 // saveMetrics stores the summary of the results of a job whose processes have ended. A failure doesn't delay the end of
-// the run. job is nil for a run that was lost in a reboot of the host. Such a run may have been a job, so it is treated
-// as one.
-func (r *runner) saveMetrics(ctx context.Context, job *model.Assignment) {
-	a, id := r.agent, r.progress.mountedDisk
-	mayHaveResults := id != "" && !containerspec.IsTemporary(id) && (job == nil || job.Kind == model.KindJob)
-	if !mayHaveResults || a.results.IsSaved(r.run) {
+// the run.
+func (r *runner) saveMetrics(volumeDir string) {
+	a := r.agent
+	if a.results.IsSaved(r.run) {
 		return
 	}
-	if other := a.locks.TryLock(r.run, locks.Volume(id)); other != "" {
-		return
-	}
-	v, err := a.cfg.Volumes.Inspect(ctx, id)
-	if errors.Is(err, runtime.ErrNotFound) {
-		return
-	}
-	if err == nil && !v.Mounted { // the host was restarted; unmountDisk follows
-		_, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: v.SizeMiB, IsUnreserved: true})
-	}
-	if err == nil {
-		err = a.results.Save(r.run, v.Path)
-	}
-	if err != nil {
+	if err := a.results.Save(r.run, volumeDir); err != nil {
 		a.warn("failed to save run metrics", err, "run", r.run)
 	}
 }
@@ -91,7 +102,9 @@ const maxCheckedResults = 2000
 
 // noteOutsideLinks warns in a job's finished log about results that are only links to other files.
 func (r *runner) noteOutsideLinks(ctx context.Context) {
-	a, job, id := r.agent, r.lastAssignment, r.progress.mountedDisk
+	a := r.agent
+	job := r.lastAssignment
+	id := r.progress.mountedDisk
 	if job == nil || job.Kind != model.KindJob || id == "" || containerspec.IsTemporary(id) {
 		return
 	}
@@ -99,6 +112,7 @@ func (r *runner) noteOutsideLinks(ctx context.Context) {
 	if err != nil || !v.Mounted {
 		return
 	}
+
 	tree, err := resultfiles.Scan(ctx, v.Path, job.Spec.DataDir(), resultfiles.Limits{Entries: maxCheckedResults})
 	if err != nil { // downloads and dependent jobs still report the links
 		return
@@ -107,6 +121,7 @@ func (r *runner) noteOutsideLinks(ctx context.Context) {
 	if len(links) == 0 {
 		return
 	}
+
 	more := ""
 	if len(links) > 1 {
 		more = fmt.Sprintf(" (and %d more)", len(links)-1)
@@ -116,9 +131,9 @@ func (r *runner) noteOutsideLinks(ctx context.Context) {
 }
 
 // packResults packs a job's small results, just before its volume is unmounted.
-func (r *runner) packResults(ctx context.Context, volume string) {
+func (r *runner) packResults(ctx context.Context, volume, dir string) {
 	job := r.lastAssignment
-	if job == nil || job.Kind != model.KindJob {
+	if job == nil || job.Kind != model.KindJob || outputs.IsPending(dir) {
 		return
 	}
 	if err := r.agent.packs.Save(ctx, volume, job.Spec.DataDir()); err != nil {

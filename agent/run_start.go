@@ -141,6 +141,7 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 		Pid:        created.Pid,
 		CgroupPath: created.CgroupPath,
 		StopSignal: created.StopSignal,
+		Dir:        created.Dir,
 		CreatedAt:  time.Now(),
 	})
 	a.cfg.Crash(crashAfterCreate)
@@ -193,6 +194,8 @@ func (r *runner) handleCreateError(in input, err error) {
 func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := r.agent
 	a.cfg.Crash(crashBeforeStart)
+	r.beginOutputs(actionCtx, in.assignment)
+
 	process, err := a.cfg.Runtime.Start(actionCtx, r.run)
 	if err != nil {
 		r.containerStale = true

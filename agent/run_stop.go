@@ -215,14 +215,30 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	return nil
 }
 
+// linkTimeout is how long the end of a run waits for its outputs to be linked. Any rest is linked before the volume is
+// unmounted.
+const linkTimeout = actionTimeout / 2
+
 // saveEnd saves everything that must outlive the container: its output, final report, run time and metrics. The end
 // argument is nil if the cluster has already ended the run, or if the run will continue in a new container.
 func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
+	// Link the outputs first. They're then synced with the rest, and the cluster hears about them before the run's end.
+	var volumeDir, warning string
+	continuesInNewContainer := end == nil && in.isRestarting()
+	if !continuesInNewContainer {
+		volumeDir = r.mountResults(ctx, in.assignment)
+	}
+	if volumeDir != "" {
+		linkCtx, cancel := context.WithTimeout(ctx, linkTimeout)
+		warning = r.agent.linkOutputs(linkCtx, r.progress.mountedDisk, volumeDir)
+		cancel()
+	}
+
 	if end != nil {
-		r.syncOutput(ctx)
+		r.syncOutput(ctx, warning)
 		if err := r.agent.checkpoint.SaveEnd(*end); err != nil {
 			return err
 		}
@@ -236,9 +252,8 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 	}
 
 	r.progress.end = end
-	continuesInNewContainer := end == nil && in.isRestarting()
-	if !continuesInNewContainer {
-		r.saveMetrics(ctx, in.assignment)
+	if volumeDir != "" {
+		r.saveMetrics(volumeDir)
 	}
 	if in.assignment != nil {
 		// From now on, the log counts toward the size limit for the logs of finished runs.
@@ -249,8 +264,8 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 
 // syncOutput waits for the last lines of the run's log, and then syncs the log and the run's files, so that a power
 // cut can't leave a finished job without its results. Errors are only logged, so that a failing disk can't keep the
-// run from finishing.
-func (r *runner) syncOutput(ctx context.Context) {
+// run from finishing. If outputsWarning isn't empty, it's added to the log.
+func (r *runner) syncOutput(ctx context.Context, outputsWarning string) {
 	a := r.agent
 	logPath := a.LogPath(r.run)
 
@@ -265,6 +280,9 @@ func (r *runner) syncOutput(ctx context.Context) {
 			logwriter.NoteKilledWriter(logPath)
 		}
 		r.noteOutsideLinks(ctx)
+		if outputsWarning != "" {
+			logwriter.Note(logPath, "warning: "+outputsWarning)
+		}
 
 		a.mu.Lock()
 		r.logComplete = true

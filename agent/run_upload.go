@@ -16,6 +16,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/outputs"
 )
 
 // An upload is an archive of a user's files, usually their code, that must be in the data directory when a run starts.
@@ -116,6 +117,11 @@ func (p *preparer) addUploadOnce(
 
 	if err := p.addUpload(ctx, image, resources, archive); err != nil {
 		return err
+	}
+
+	// A job that takes over a volume starts with new files, which aren't the outputs of the job before it.
+	if err := outputs.Reset(resources.Disk); err != nil {
+		p.agent.warn("failed to reset the job's outputs; uploaded files may become results", err, "run", p.run)
 	}
 
 	// If the marker can't be written, the run must not start, because the next run would overwrite its changes.

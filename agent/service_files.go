@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -41,6 +40,7 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 		Code:        a.code,
 		Packs:       a.packs,
 		CheckVolume: a.checkVolumeCanOpen,
+		Mounted:     a.linkPendingOutputs,
 		ClusterID: func() string {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -83,9 +83,12 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 // CopyFrom implements model.NodeService. It reads a finished job's results directly if it can, and otherwise goes
 // through a container.
 func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
-	name := cmp.Or(path, runtime.ResultsPath)
-	err := a.files.ReadResults(ctx, run, name, func(ctx context.Context, results *resultfiles.Tree) error {
-		return results.WriteArchive(ctx, w, name)
+	if model.MeansResults(path) {
+		return a.copyResults(ctx, run, path == model.AllResults, w)
+	}
+
+	err := a.files.ReadResults(ctx, run, path, func(ctx context.Context, results *resultfiles.Tree) error {
+		return results.WriteArchive(ctx, w, path)
 	})
 	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
 		return err
@@ -93,6 +96,20 @@ func (a *Agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) err
 
 	return a.files.Use(ctx, run, func(ctx context.Context) error {
 		return a.Server.CopyFrom(ctx, run, path, w)
+	})
+}
+
+// copyResults is CopyFrom for all of a job's results.
+func (a *Agent) copyResults(ctx context.Context, run string, withCollected bool, w io.Writer) error {
+	err := a.files.ReadResults(ctx, run, runtime.ResultsPath, func(ctx context.Context, results *resultfiles.Tree) error {
+		return results.WriteResults(ctx, w, withCollected)
+	})
+	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
+		return err
+	}
+
+	return a.files.Use(ctx, run, func(ctx context.Context) error {
+		return a.copyResultsFromContainer(ctx, run, withCollected, w)
 	})
 }
 

@@ -24,6 +24,11 @@ func (v *View) CheckReader(object model.Owned) error {
 	return v.View.CheckReader(v.Caller.StateCaller(), object)
 }
 
+// CanReadCollected reports whether the caller can also read the results that berth collected by itself.
+func (v *View) CanReadCollected(object model.Owned) bool {
+	return v.Caller.CheckContents() == nil && v.View.CanReadCollected(v.Caller.StateCaller(), object)
+}
+
 // CheckLogReader is like CheckReader, for an instance's logs.
 func (v *View) CheckLogReader(inst *model.Instance) error {
 	if err := v.Caller.CheckContents(); err != nil {

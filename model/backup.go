@@ -66,6 +66,8 @@ type Backup struct {
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
 	// IsOutdated is set if a run or a user may have changed the results directory since the backup.
 	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
+	// IsCollected is set if the backup is of results that berth collected by itself.
+	IsCollected bool `json:"-" cbor:"1300,keyasint,omitempty"`
 	// IsPeriodic is set if a volume's backup was triggered only by the backup interval, not by a request or a stop.
 	IsPeriodic bool `json:"-" cbor:"41,keyasint,omitempty"`
 	// HasMetrics is set if a log's backup includes a summary of the run's metrics.

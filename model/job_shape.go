@@ -125,6 +125,7 @@ func (i *Instance) copySettings(from *Instance) {
 	i.Policies = from.Policies
 	i.Budget = from.Budget
 	i.HasDefaultFailover = from.HasDefaultFailover
+	i.SharesCollected = from.SharesCollected
 	i.IsChangedByOwner = from.IsChangedByOwner
 	i.WebUsers = from.WebUsers
 	i.WebAccessChangedBy = from.WebAccessChangedBy

@@ -61,7 +61,7 @@ type NodeService interface {
 	// CopyTo in place of a run ID. The ID expires some seconds after its last use, or when a run needs the disk.
 	OpenDisk(ctx context.Context, disk StoredDisk) (id string, err error)
 	// CopyFrom writes a file or directory in a run's container to w as a tar archive. The names in the archive start
-	// with the last element of path. An empty path means $BERTH_RESULTS.
+	// with the last element of path. path can also be AllResults or DeclaredResults.
 	CopyFrom(ctx context.Context, run, path string, w io.Writer) error
 	// ListFiles describes a file in a run's container, or a directory and its entries.
 	ListFiles(ctx context.Context, run, path string) (*listing.Listing, error)
@@ -114,6 +114,17 @@ type Stream interface {
 	io.ReadWriteCloser
 	CloseWrite() error
 }
+
+// These paths ask NodeService.CopyFrom for a job's results, which include the outputs of a running job. The archive
+// must be passed through archive.CopyResults, since it may start with a mark.
+const (
+	AllResults = ""
+	// DeclaredResults allows the node to skip the files that berth collected by itself.
+	DeclaredResults = "declared results"
+)
+
+// MeansResults reports whether a path is AllResults or DeclaredResults.
+func MeansResults(path string) bool { return path == AllResults || path == DeclaredResults }
 
 // StoredDisk identifies the volume of a finished run for OpenDisk.
 type StoredDisk struct {

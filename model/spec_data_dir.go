@@ -54,9 +54,14 @@ func (s *RunSpec) validateResultsDir() error {
 			s.ResultsDir).
 			Advise("Use a path like outputs, or have your program write to $BERTH_RESULTS")
 	}
-	if s.Init != nil && !*s.Init {
-		return InvalidField("results_dir", "requires berth's init").
-			Advise("Have your program write to $BERTH_RESULTS instead")
-	}
 	return validateName("results_dir", s.ResultsDir, MaxName)
+}
+
+// validateResultsVolume checks that a job with a results directory has a volume to keep it on.
+func (i *Instance) validateResultsVolume() error {
+	if i.Kind == KindJob && i.Spec.ResultsDir != "" && !i.CanHaveResults() {
+		return InvalidField("results_dir", "requires a volume, and the job has none").
+			Advise("Use a template with a data directory, and a --storage above 0")
+	}
+	return nil
 }

@@ -49,7 +49,8 @@ type Volume struct {
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
 	// AwaitsMember is set while the volume is detached because its task (one member of an array of jobs) has finished.
 	// The volume is waiting for that task: if the task is started again, it gets the volume back.
-	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
+	AwaitsMember bool    `json:"-" cbor:"601,keyasint,omitempty"`
+	Outputs      Outputs `json:"-" cbor:"1300,keyasint,omitzero"`
 
 	// File is the name that the volume's latest move gave to its file on the node. If the volume has no such name, the
 	// file is named after ID.
@@ -64,12 +65,24 @@ type Volume struct {
 	BackupsKeptUntil time.Time `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
 
 	// The remaining fields aren't stored. The API fills them in for responses.
-	BackupFailure   *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
-	LastBackupAt    time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup, if any"`
-	IsBackupCurrent bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
-	ResultsBackupAt time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"when the job's results were backed up; omitted if the latest results have no backup"`
-	BackupProblem   string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the volume's backup is overdue"`
-	StartDir        string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
+	BackupFailure     *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`
+	LastBackupAt      time.Time        `json:"last_backup_at,omitzero" cbor:"-" doc:"time of the newest usable backup, if any"`
+	IsBackupCurrent   bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
+	ResultsBackupAt   time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"when the job's results were backed up; omitted if the latest results have no backup"`
+	LeftOut           string           `json:"left_out,omitempty" cbor:"-" doc:"the largest files that the job wrote but that aren't among its results"`
+	HasPrivateResults bool             `json:"has_private_results,omitempty" cbor:"-" doc:"whether the results include files from the working directory that the caller can't read"`
+	BackupProblem     string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the volume's backup is overdue"`
+	StartDir          string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
+}
+
+// Outputs says what became of a job's outputs, the files that it wrote to its working directory.
+type Outputs struct {
+	// HasCollected is set if the results include outputs that berth chose by itself.
+	HasCollected bool `json:"has_collected,omitempty" cbor:"1,keyasint,omitempty"`
+	// LeftOut names the largest outputs that aren't among the results, or is empty if there are none.
+	LeftOut string `json:"left_out,omitempty" cbor:"2,keyasint,omitempty" max:"message"`
+	// IsIncomplete is set if berth left them out, as opposed to the user choosing other results.
+	IsIncomplete bool `json:"is_incomplete,omitempty" cbor:"3,keyasint,omitempty"`
 }
 
 // FileID returns the ID by which the node knows the volume. It changes with each move.

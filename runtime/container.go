@@ -15,7 +15,9 @@ type Container struct {
 	// StopSignal is the signal that tells PID 1 to stop the container. It's SIGTERM, unless the image has its own init
 	// and sets STOPSIGNAL.
 	StopSignal int
-	CreatedAt  time.Time
+	// Dir is the working directory that the process starts in.
+	Dir       string
+	CreatedAt time.Time
 	// StartedAt is when the process started. It's zero if there is no process or the time is unknown.
 	StartedAt time.Time
 	// Exit is valid only in StateExited.
@@ -44,6 +46,8 @@ type Created struct {
 	Pid int
 	// StopSignal is the signal that tells PID 1 to stop the container.
 	StopSignal int
+	// Dir is the working directory that the process starts in.
+	Dir string
 	// HasPreviousFiles reports whether PreviousPath holds any files. That's where earlier containers' changes to the
 	// root filesystem are moved when they aren't reused.
 	HasPreviousFiles bool

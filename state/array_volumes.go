@@ -35,8 +35,9 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 		detached.TrimIndex = t.index // a nonzero index asks the node to trim
 	}
 
-	// With the "delete" storage policy, only the results of a successful task are kept.
-	if succeeded && array.StoragePolicy == "delete" {
+	// With the "delete" storage policy, only the results of a successful task are kept. That would lose any outputs that
+	// berth left out of the results, so such a task is kept like any other.
+	if succeeded && array.StoragePolicy == "delete" && !v.Outputs.IsIncomplete {
 		detached.AwaitsMember = false
 		detached.Policy = "delete"
 	}
@@ -111,6 +112,9 @@ func (t volumeRules) applyTrim(v *model.Volume, report *model.VolumeReport) {
 	trimmed := *v
 	trimmed.TrimIndex = 0
 	trimmed.IdleMiB = cmp.Or(report.IdleMiB, trimmed.IdleMiB)
+	if deletesData(v) {
+		trimmed.Outputs.LeftOut = ""
+	}
 	t.put(&trimmed)
 
 	if report.IsEmpty {

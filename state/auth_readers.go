@@ -35,6 +35,15 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	return nil
 }
 
+// CanReadCollected reports whether the caller can read the results of an instance or volume that berth collected by
+// itself, and the names of the files that it left out. Nobody chose those files, so they may hold anything.
+func (v View) CanReadCollected(by Caller, x model.Owned) bool {
+	if checkOwner(v, by, x) == nil {
+		return true
+	}
+	return v.CheckReader(by, x) == nil && instanceOfResults(v, x).SharesCollected
+}
+
 // CheckLogReader returns an error unless the caller can read an instance's log. It's stricter than CheckReader, because
 // a log that may contain login tokens is never shared.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
@@ -75,4 +84,10 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	inst := instanceOfResults(in, x)
 	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)
+}
+
+// isSharedByOwner reports whether a command that sets an instance's ResultsAccess is its owner's decision to share. Code
+// in one of her containers can't decide that for her.
+func (t *entryTx) isSharedByOwner(inst *model.Instance) bool {
+	return inst.ResultsAccess == model.ResultsMembers && t.env.Principal == inst.Owner && t.env.Run == ""
 }

@@ -43,6 +43,11 @@ var backups = &memdb.Table[model.Backup]{
 			return memdb.KeyIf(b.Subject.IsDisk(), b.Target, b.Owner, b.ID)
 		}},
 
+		// The complete backups of collected results, by target and owner.
+		{Name: "collected", Key: func(b *model.Backup) []byte {
+			return memdb.KeyIf(b.IsCollected && b.HasData(), b.Target, b.Owner, b.ID)
+		}},
+
 		// Volume backups, by the image that the restored volume needs.
 		{Name: "image", Key: func(b *model.Backup) []byte {
 			return memdb.KeyIf(imageOfBackup(b) != "", b.Origin.ImageDigest, b.ID)
@@ -64,6 +69,8 @@ type backupFailure struct {
 	Latest  model.TransferFailure `cbor:"2,keyasint"`
 	// FullNode is the ID of the backup node that had no space for an instance's volume, if that was the cause.
 	FullNode string `cbor:"3,keyasint,omitempty"`
+	// Evicts is set while collected results have to leave space for the subject.
+	Evicts eviction `cbor:"4,keyasint,omitzero"`
 }
 
 // maxEvictingFailures is how many times in a row a volume can fail to fit before it counts as too large. Until then,
@@ -77,6 +84,10 @@ var backupFailures = &memdb.Table[backupFailure]{
 		// The failures that currently cause a full node to evict other backups, by node.
 		{Name: "no room", Key: func(f *backupFailure) []byte {
 			return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
+		}},
+		// The failures that currently keep collected results off a node, by node.
+		{Name: "evicts", Key: func(f *backupFailure) []byte {
+			return memdb.KeyIf(f.Evicts.Node != "", f.Evicts.Node, f.Subject.ID, string(f.Subject.Kind))
 		}},
 	},
 }
@@ -194,6 +205,9 @@ func (c *EndBackup) apply(t *entryTx) error {
 		}
 		t.deleteBackup(open)
 		t.noteBackupFailure(source, failure, fullNode)
+		if targetFull {
+			t.evictCollected(open)
+		}
 		return nil
 	}
 

@@ -326,6 +326,14 @@ func TestLargeResultsOfOneOwnerTakeTurns(t *testing.T) {
 	w.wantOutputs("log open n2, log open n2, log open n2, results open n2, results open n2")
 }
 
+// isEvictable reports whether b is I56's exception: collected results that still exist on their node give way when
+// another backup ends.
+func isEvictable(v View, b *model.Backup, cmd Command) bool {
+	end, isEnd := cmd.(*EndBackup)
+	original := v.Volume(b.Subject.ID)
+	return isEnd && end.ID != b.ID && b.IsCollected && original != nil && !IsOutOfReach(v, original)
+}
+
 // backupsHold checks I56: a stream has at most two backups with data and one open backup. Neither the schedule nor a server
 // deletes the last backup of a stream that exists, and no removal of a node takes the last copy of any subject unless the
 // admin gives it up.
@@ -340,6 +348,9 @@ func backupsHold(before, v View, cmd Command) error {
 	switch cmd := cmd.(type) {
 	case *UpdateBackups, *EndBackup, *ForgetBackup, *MarkBackupDamaged:
 		for c := range streamBackups(before) {
+			if isEvictable(v, c, cmd) {
+				continue
+			}
 			if c.HasData() && FindSource(v, c.Subject, v.At()) != nil && BackupToRead(v, c.Subject) == nil {
 				return fmt.Errorf("I56: the last backup is deleted: %+v", c)
 			}

@@ -18,6 +18,7 @@ type backupUse struct {
 	Target, Owner string
 	MiB           int64
 	SecondaryMiB  int64 // the part of MiB that's used by secondary backups (see isSecondary)
+	CollectedMiB  int64 // the part of SecondaryMiB that's used by collected results
 }
 
 // backupUses is derived from backups and updated on every write to it. It isn't stored in snapshots.
@@ -33,6 +34,9 @@ func (u *backupUse) add(b *model.Backup, sign int64) {
 	u.MiB += sign * b.StoredMiB
 	if isSecondary(b) {
 		u.SecondaryMiB += sign * b.StoredMiB
+	}
+	if b.IsCollected {
+		u.CollectedMiB += sign * b.StoredMiB
 	}
 }
 
@@ -80,6 +84,7 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		} else {
 			others.MiB += use.MiB
 			others.SecondaryMiB += use.SecondaryMiB
+			others.CollectedMiB += use.CollectedMiB
 		}
 	}
 
@@ -94,14 +99,24 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 
 	// A user can fill three quarters of what the other users have left, so there's always space for a colleague.
 	quota = (backupCapacity(node) - others.MiB) * 3 / 4
+	used = own.MiB
 
-	// Secondary backups have a second quota, computed in the same way from half of the capacity, so that they can't
-	// crowd out the volumes of instances. The quota with less space left applies.
-	secondaryQuota := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4
-	if isSecondary(b) && secondaryQuota-own.SecondaryMiB < quota-own.MiB {
-		return secondaryQuota, own.SecondaryMiB
+	// Less important backups have further quotas, computed in the same way from part of the capacity, so that they can't
+	// crowd out the rest. The quota with the least space left applies.
+	limit := func(capacity, usedByOthers, usedByOwner int64) {
+		share := (capacity - usedByOthers) * 3 / 4
+		if share-usedByOwner < quota-used {
+			quota = share
+			used = usedByOwner
+		}
 	}
-	return quota, own.MiB
+	if isSecondary(b) {
+		limit(backupCapacity(node)/2, others.SecondaryMiB, own.SecondaryMiB)
+	}
+	if b.IsCollected {
+		limit(backupCapacity(node)/4, others.CollectedMiB, own.CollectedMiB)
+	}
+	return quota, used
 }
 
 // SpaceForBackup returns how many MiB a new backup can use on a target, given the free space and its owner's quota.

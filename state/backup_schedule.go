@@ -323,6 +323,8 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 		return nil, s.whyUnreadable
 	case s.IsDisk():
 		describeDisk(p.in, next)
+	case s.Kind == model.SubjectResults:
+		next.IsCollected = volumes.Get(p.in, "id", s.ID).Outputs.HasCollected
 	}
 
 	next.Phase = model.BackupOpen
@@ -353,13 +355,14 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 
 // backupMayFit reports whether a backup is worth trying on a target.
 func backupMayFit(in memdb.Reader, b *model.Backup, target string) bool {
-	// Subjects other than volumes may be small, so they're always worth a try.
+	// Subjects other than volumes may be small, so they're worth a try.
 	if !b.Subject.IsDisk() {
-		return true
+		return !isEvicted(in, b, target)
 	}
 
-	// The backups of jobs and model services are "secondary": they only get space that's free.
-	hasSpace := SpaceForBackup(in, b, target) > 0
+	// The backups of jobs and model services are "secondary": they only get space that's free, or that holds
+	// collected results.
+	hasSpace := SpaceForBackup(in, b, target) > 0 || memdb.First(evictionFor(b, target).candidates(in)) != nil
 	if isSecondary(b) {
 		return hasSpace && !isTargetOutOfSpace(in, target)
 	}

@@ -152,6 +152,7 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	merged := *old
 	merged.Spec.WebAccess = firstAmong(merged.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
 	merged.ResultsAccess = firstAmong(merged.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
+	merged.SharesCollected = merged.SharesCollected && current.SharesCollected && merged.ResultsAccess == model.ResultsMembers
 	merged.WebUsers = slices.DeleteFunc(slices.Clone(merged.WebUsers), func(user string) bool {
 		return !slices.Contains(current.WebUsers, user)
 	})

@@ -36,6 +36,8 @@ type CreateInstance struct {
 	Budget   *int64           `cbor:"181,keyasint,omitempty"`
 	WebUsers []string         `cbor:"310,keyasint,omitempty"`
 
+	// SharesCollected is set if the caller chose Policies.ResultsAccess, rather than a default or a template.
+	SharesCollected bool `cbor:"1300,keyasint,omitempty"`
 	// HasDefaultFailover is set if the failover time in Policies is a default, and wasn't chosen by the user.
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
 	// Ranks makes the job, or each of its tasks, a gang: several containers, called ranks, that start and stop
@@ -118,6 +120,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	inst.Parent = t.env.Instance // empty unless the request comes from inside a container
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
+	inst.SharesCollected = c.SharesCollected && t.isSharedByOwner(inst)
 
 	// This can pin the image, which checkNewChild must see.
 	if err := t.instances.bindSetup(inst); err != nil {

@@ -70,6 +70,11 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.StartOvers {
 		t.runs.applyStartOver(c.Node, &c.StartOvers[i])
 	}
+	for i := range c.Volumes {
+		if c.Volumes[i].Outputs != nil {
+			t.volumes.applyOutputs(c.Node, &c.Volumes[i])
+		}
+	}
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
@@ -79,7 +84,9 @@ func (c *Report) apply(t *entryTx) error {
 		t.devices.release(c.Node, &c.Released[i])
 	}
 	for i := range c.Volumes {
-		t.volumes.applyReport(c.Node, &c.Volumes[i], late)
+		if c.Volumes[i].Outputs == nil {
+			t.volumes.applyReport(c.Node, &c.Volumes[i], late)
+		}
 	}
 	for _, id := range c.Expired {
 		t.runs.markLogDeleted(c.Node, id)

@@ -125,7 +125,7 @@ func (v View) addVolumeInstructions(instructions *model.NodeInstructions, node s
 			instructions.TrimVolumes = append(instructions.TrimVolumes, model.TrimInstruction{
 				Volume:      vol.FileID(),
 				Index:       vol.TrimIndex,
-				DeletesData: vol.Policy == "delete",
+				DeletesData: deletesData(vol),
 			})
 		}
 	}

@@ -39,7 +39,12 @@ func (s *Server) mount(c *container) error {
 		SizeMiB:      c.disk.SizeMiB,
 		IsUnreserved: true,
 	})
-	return s.toAPIError(c, err)
+	if err != nil {
+		return s.toAPIError(c, err)
+	}
+
+	s.cfg.Mounted(c.ctx, c.disk.Volume, c.dir)
+	return nil
 }
 
 // start creates and starts the container on the mounted volume. It returns API errors.

@@ -66,6 +66,9 @@ var (
 // ID returns the ID of a volume's file container.
 func ID(volume string) string { return idPrefix + volume }
 
+// VolumeOf is the inverse of ID. ok is false if id isn't the ID of a file container.
+func VolumeOf(id string) (volume string, ok bool) { return strings.CutPrefix(id, idPrefix) }
+
 // IsFileContainer reports whether id is the ID of a file container.
 func IsFileContainer(id string) bool { return strings.HasPrefix(id, idPrefix) }
 
@@ -85,6 +88,8 @@ type Config struct {
 	Image func(ctx context.Context, disk *model.StoredDisk) (runtime.Image, error)
 	// ClusterID returns the cluster's ID.
 	ClusterID func() string
+	// Mounted is called after a volume has been locked and mounted at dir, before anything reads it.
+	Mounted func(ctx context.Context, volume, dir string)
 	// Released is called after a volume has been unmounted and unlocked.
 	Released func(ctx context.Context, volume string)
 }

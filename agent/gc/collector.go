@@ -92,6 +92,8 @@ type Config struct {
 	Report func(model.Report)
 	// Unlocked is called after the collector has released locks.
 	Unlocked func()
+	// Mounted is called after a volume has been locked and mounted at dir, before it's trimmed.
+	Mounted func(ctx context.Context, volume, dir string)
 	// Unmounted is called after a leftover mount has been removed.
 	Unmounted func(ctx context.Context, volume string)
 	// ImagesChanged is called after images have been removed.

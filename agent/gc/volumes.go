@@ -12,6 +12,7 @@ import (
 	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/outputs"
 	"berth/runtime/tenantfiles"
 )
 
@@ -118,6 +119,7 @@ func (c *Collector) trimVolume(ctx context.Context, trim model.TrimInstruction) 
 		return report, err
 	}
 
+	c.Mounted(ctx, id, dir)
 	report.IsEmpty, err = c.trimMounted(ctx, trim, dir)
 	unmountErr := c.Volumes.Unmount(ctx, id)
 	if err := errors.Join(err, unmountErr); err != nil {
@@ -150,6 +152,16 @@ func (c *Collector) trimMounted(ctx context.Context, trim model.TrimInstruction,
 		return false, err
 	}
 	defer top.Close()
+
+	// Outputs that berth couldn't add to the results exist nowhere else, so leave such a task alone. The cluster has the
+	// same rule, but may not have heard about them.
+	outcome, err := outputs.Link(ctx, dir)
+	if err != nil {
+		return false, err
+	}
+	if outcome != nil && outcome.Incomplete {
+		return false, nil
+	}
 
 	// These three directories hold the task's changes to the image's files, both current and set aside.
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}

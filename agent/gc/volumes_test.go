@@ -11,6 +11,7 @@ import (
 	"berth/agent/locks"
 	"berth/model"
 	"berth/runtime"
+	"berth/runtime/outputs"
 )
 
 // A trim follows no link of a member, keeps the results, deletes the data directory only as instructed, and can be repeated after a crash.
@@ -73,5 +74,25 @@ func TestTrimOfUnmountedVolume(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v"}}}})
 	if empty, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v"}, t.TempDir()); empty || err == nil {
 		t.Errorf("the volume is empty: %v, %v", empty, err)
+	}
+}
+
+// The cluster may order the deletion without having heard of the files that were left out of the results.
+func TestTrimKeepsLeftOutFiles(t *testing.T) {
+	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}})
+	dir := t.TempDir()
+	if err := outputs.Begin(dir, outputs.Job{DataDir: "/workspace", WorkDir: "/workspace/project"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(dir, fstest.MapFS{"data/elsewhere/model.pt": {}}); err != nil {
+		t.Fatal(err)
+	}
+
+	empty, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v", DeletesData: true}, dir)
+	if empty || err != nil {
+		t.Errorf("the volume is empty: %v, %v", empty, err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, "data/elsewhere/model.pt")); err != nil {
+		t.Error(err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"berth/model/jobmetrics"
 	"berth/runtime"
 	"berth/runtime/metricsfile"
+	"berth/runtime/outputs"
 )
 
 const (
@@ -64,7 +65,7 @@ func (s *Store) Get(
 	for _, run := range request.Runs {
 		var summary jobmetrics.Summary
 		if volume, live := volumes[run]; live {
-			summary = withFiles(s.readLive(ctx, run, volume), resultsOn(volume)).WithCurve(request.Curve)
+			summary = withFiles(s.readLive(ctx, run, volume), volume).WithCurve(request.Curve)
 		}
 
 		// The saved summary is read last, because the run may have ended in the meantime.
@@ -84,8 +85,6 @@ func (s *Store) Get(
 	return found
 }
 
-func resultsOn(volume string) string { return filepath.Join(volume, runtime.DiskResults) }
-
 // Save stores the summary of a run whose processes have ended. volume is where its disk is mounted.
 func (s *Store) Save(run, volume string) error {
 	found := scan(volume)
@@ -100,7 +99,7 @@ func (s *Store) Save(run, volume string) error {
 		s.startedOver(run, restart.StartedOverAfter)
 	}
 
-	summary = withFiles(summary, resultsOn(volume))
+	summary = withFiles(summary, volume)
 	if summary.IsEmpty() {
 		return nil
 	}
@@ -135,20 +134,28 @@ func (s *Store) Forget(run string) {
 	delete(s.live, run)
 }
 
-// withFiles returns the summary with the entries of the directory.
-func withFiles(s jobmetrics.Summary, dir string) jobmetrics.Summary {
-	file, err := os.Open(dir) // #nosec G304 -- containers can't replace the directory, because its parent belongs to the host
+// withFiles returns the summary with the entries of the results directory. volume is where the run's disk is mounted.
+func withFiles(s jobmetrics.Summary, volume string) jobmetrics.Summary {
+	// #nosec G304 -- containers can't replace the directory, because its parent belongs to the host
+	dir, err := os.Open(filepath.Join(volume, runtime.DiskResults))
 	if err != nil {
 		return s
 	}
-	defer file.Close()
-	entries, _ := file.ReadDir(maxCountedFiles) // after an error, the entries before the error are shown
+	defer dir.Close()
+
+	entries, _ := dir.ReadDir(maxCountedFiles) // after an error, the entries before the error are shown
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
 	s.FileCount = len(entries)
+	_, s.HasCollected = outputs.Declared(volume)
+
 	for _, entry := range entries[:min(len(entries), jobmetrics.MaxFiles)] {
 		if info, err := entry.Info(); err == nil {
-			s.Files = append(s.Files, jobmetrics.ResultFile{Name: strings.ToValidUTF8(entry.Name(), "?"), Size: info.Size(), IsDir: info.IsDir()})
+			s.Files = append(s.Files, resultFile(info))
 		}
 	}
 	return s
+}
+
+func resultFile(info fs.FileInfo) jobmetrics.ResultFile {
+	return jobmetrics.ResultFile{Name: strings.ToValidUTF8(info.Name(), "?"), Size: info.Size(), IsDir: info.IsDir()}
 }

@@ -13,6 +13,8 @@ import (
 	"berth/model/listing"
 	"berth/model/process"
 	"berth/runtime"
+	"berth/runtime/archive"
+	"berth/runtime/outputs"
 )
 
 // maxHelperError is how many bytes of error output are kept from berth-helper, the program that berth provides inside
@@ -101,16 +103,22 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 	return streams
 }
 
-// CopyFrom writes a file or directory in a run's container to w, as a tar archive. An empty path means $BERTH_RESULTS.
-// Other workspace members can read that directory too, so copies of it have separate limits and don't keep an idle run
-// alive.
+// CopyFrom writes a file or directory in a run's container to w, as a tar archive.
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
-	limitKey := run
-	if path == "" {
-		limitKey = "results of " + run
-		path = runtime.ResultsPath
+	return s.runHelper(ctx, run, run, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
+}
+
+// CopyResults writes $BERTH_RESULTS in a run's container to w, as a tar archive. If running isn't nil, its files are
+// added. Other workspace members can read results too, so these copies have separate limits and don't keep an idle run
+// alive.
+func (s *Server) CopyResults(ctx context.Context, run string, running *outputs.Preview, w io.Writer) error {
+	args := []string{"tar-out", runtime.ResultsPath}
+	streams := process.ExecStreams{Stdout: w}
+	if running != nil {
+		args = []string{"tar-results", running.Dir}
+		streams.Stdin = archive.ListOutputs(running.Files)
 	}
-	return s.runHelper(ctx, run, limitKey, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
+	return s.runHelper(ctx, run, "results of "+run, args, streams)
 }
 
 // CopyTo unpacks a tar archive into a directory in a run's container.

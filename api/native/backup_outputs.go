@@ -163,7 +163,10 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	}
 
 	return volume, func(ctx context.Context, w io.Writer) error {
-		load := func(wholeArchive io.Writer) error { return savedResults(v, saved)(ctx, wholeArchive) }
+		load := func(wholeArchive io.Writer) error {
+			_, err := copyResults(ctx, wholeArchive, savedResults(v, saved), true /* withCollected */)
+			return err
+		}
 		subtree := strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/")
 		err := archive.Subtree(w, load, subtree)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -154,6 +154,7 @@ func createCommand(
 		Kind:               tmpl.Kind,
 		Spec:               spec,
 		Policies:           choosePolicies(w, tmpl, req),
+		SharesCollected:    req.ResultsAccess == model.ResultsMembers,
 		HasDefaultFailover: tmpl.UsesGangFailover(req),
 		Volume:             volume,
 		ToBeDeletedAt:      deleteAt,

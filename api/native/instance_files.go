@@ -71,12 +71,12 @@ func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID str
 	return files.objectID, pack, nil
 }
 
-// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS, the directory
-// where a job leaves its results.
+// writeArchive writes a file or directory to w as a tar archive. name can also stand for a job's results (see
+// model.MeansResults).
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
 	// A run that's stopping may be writing a last checkpoint, so wait for it to exit and read the results from its
 	// volume.
-	wantsResults := name == ""
+	wantsResults := model.MeansResults(name)
 	if f.inContainer() && wantsResults && f.run.Desired == model.RunDesiredStopped {
 		if onVolume := f.afterExit(ctx, maxStopWait); onVolume != nil {
 			f = onVolume

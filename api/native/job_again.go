@@ -208,6 +208,9 @@ func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.C
 		cmd.Spec.API = ""
 	}
 
+	// Only the caller can share the files that the copy writes.
+	cmd.SharesCollected = sameOwner && original.SharesCollected
+
 	// Whoever submitted the original chose its cache and repository. If that was another user or another container,
 	// drop both, because their choice must not decide which of the caller's caches the copy uses.
 	sameSubmitter := sameOwner && original.Parent == v.Caller.Instance

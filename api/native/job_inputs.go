@@ -118,12 +118,21 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 			return model.Errorf(model.CodeDenied, "the volume for %s now belongs to another job or user", c.title)
 		}
 
-		write := c.files.write
+		// Only the results that a user chose are inputs, even among one user's jobs.
+		withheld := false
+		write := func(ctx context.Context, w io.Writer) (err error) {
+			const withCollected = false
+			withheld, err = copyResults(ctx, w, c.files.open(withCollected), withCollected)
+			return err
+		}
 		if volume.Owner != v.Caller.User {
 			write = withoutSecrets(v, volume, write)
 		}
 		if err := bundle.AddArchive(name, func(w io.Writer) error { return write(ctx, w) }); err != nil {
 			return err
+		}
+		if withheld {
+			bundle.Skip(name, "files from a job's working directory are passed on only if it names them with --results")
 		}
 	}
 	return nil

@@ -65,8 +65,22 @@ func listMetrics(
 	if err != nil {
 		return nil, err
 	}
+
 	fetchMetrics(ctx, v, page.Body.Items, in.Curve)
+	if !v.CanReadCollected(inst) {
+		for _, report := range page.Body.Items {
+			hideCollectedFiles(&report.Summary)
+		}
+	}
 	return page, nil
+}
+
+// hideCollectedFiles empties a summary's list of files if it includes any that berth collected by itself.
+func hideCollectedFiles(s *jobmetrics.Summary) {
+	if s.HasCollected {
+		s.Files = nil
+		s.FileCount = 0
+	}
 }
 
 // newMetricsReport returns an empty report that identifies a job and its run, or nil if the job has never run on a
@@ -129,7 +143,7 @@ func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report
 // are as private as those files, since a CSV file with a step column may be somebody's data.
 func hidePrivateMetrics(v *api.View, report *jobmetrics.Report) {
 	job := state.InstanceOrTask(v, report.Instance)
-	if job != nil && v.CheckOwner(job) == nil {
+	if job != nil && v.CanReadCollected(job) {
 		return
 	}
 

@@ -144,9 +144,11 @@ func latestResultsRun(
 ) (run *model.Run, mayHaveResults bool) {
 	if report != nil {
 		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
-		// its log, and has no report for a later attempt until that attempt starts.
+		// its log, and has no report for a later attempt until that attempt starts. A running job's outputs aren't in
+		// this kind of report.
 		run = v.Run(report.Run)
-		return run, !report.IsEmpty() || run.Phase.IsTerminal() || run.Attempt > 1
+		hasStarted := !run.Phase.CanBecome(model.PhaseRunning)
+		return run, !report.IsEmpty() || hasStarted || run.Attempt > 1
 	}
 
 	if len(volumes) > 0 {
@@ -182,8 +184,8 @@ func getSingleJobResults(
 	runID, others := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "" /* folder */, runID)
 
-	// With only one volume, a problem fails the request, and the results are sent as they are. Outdated results are the
-	// exception: they go in a bundle, so that its problems.txt can say so.
+	// With only one volume, a problem fails the request, and the results are sent as they are. Outdated or incomplete
+	// results are the exception: they go in a bundle, so that its problems.txt can say so.
 	if len(others) == 0 {
 		if runID == "" {
 			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
@@ -191,7 +193,7 @@ func getSingleJobResults(
 		if latest.err != nil {
 			return nil, latest.err
 		}
-		if !latest.files.outdated {
+		if !latest.files.outdated && latest.files.leftOut == "" {
 			return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
 		}
 	}
@@ -270,6 +272,9 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 
 		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
 			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
+		}
+		if c.err == nil && c.files.leftOut != "" {
+			fmt.Fprintf(&problems, "%s: not in the results: %s\n", c.title, c.files.leftOut)
 		}
 	}
 

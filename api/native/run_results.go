@@ -11,6 +11,7 @@ import (
 	"berth/model"
 	"berth/model/redact"
 	"berth/model/stream"
+	"berth/runtime/archive"
 	"berth/state"
 )
 
@@ -21,7 +22,7 @@ type runResultsInput struct {
 
 func registerRunResults(r *api.Router) {
 	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
-		"Download a run's $BERTH_RESULTS directory as a tar archive. Also works for finished runs and deleted instances",
+		"Download a run's results as a tar archive. Also works for finished runs and deleted instances",
 		getRunResults, api.ReturnStream(api.BinaryType, api.Binary()))
 }
 
@@ -37,8 +38,12 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 
 // results describes how to download a volume's $BERTH_RESULTS directory, where a job writes its output files.
 type results struct {
-	volume string       // the volume's ID
-	write  outputWriter // writes the directory as a tar archive
+	volume  string       // the volume's ID
+	write   outputWriter // writes the results that the caller can read, as a tar archive
+	leftOut string       // names the outputs that berth couldn't add to the results, if any
+
+	// open returns a writer for the archive as its node or backup has it. Pass that to copyResults.
+	open func(withCollected bool) outputWriter
 
 	// outdated is true if only an outdated backup is available. In that case, write sends the backup and then returns
 	// an error.
@@ -99,10 +104,42 @@ func findResults(v *api.View, id string) (*results, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	withCollected := v.CanReadCollected(volume)
+	found.write = func(ctx context.Context, w io.Writer) error {
+		_, err := copyResults(ctx, w, found.open(withCollected), withCollected)
+		return err
+	}
 	if isOwner := v.CheckOwner(volume) == nil; !isOwner {
 		found.write = withoutSecrets(v, volume, found.write)
 	}
+	if v.OutputsOf(volume).IsIncomplete {
+		found.leftOut = leftOutOf(v, volume)
+	}
 	return found, nil
+}
+
+// copyResults writes the results from a node or a backup to w. Unless withCollected is set, it leaves out the files that
+// berth collected by itself, and reports whether there were any.
+func copyResults(ctx context.Context, w io.Writer, from outputWriter, withCollected bool) (withheld bool, err error) {
+	withheld, err = archive.CopyResults(w, func(w io.Writer) error { return from(ctx, w) }, withCollected)
+	if withheld && model.CodeOf(err) == model.CodeInvalid { // the message may name a collected file
+		return true, model.Errorf(model.CodeInvalid, "some of the job's files can't be read")
+	}
+	return withheld, err
+}
+
+// leftOutOf names the outputs on a volume that aren't among its results, as far as the caller may know them.
+func leftOutOf(v *api.View, volume *model.Volume) string {
+	outputs := v.OutputsOf(volume)
+	switch {
+	case v.CanReadCollected(volume):
+		return outputs.LeftOut
+	case outputs.IsIncomplete:
+		return "some of the job's files"
+	default:
+		return ""
+	}
 }
 
 // withoutSecrets wraps write so that it hides the secrets of the volume's owner. If those can't be determined, the
@@ -133,7 +170,13 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	if nodeErr == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User // count the download toward the caller's limits instead of the owner's
 	}
-	fromNode := func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }
+	fromNode := func(withCollected bool) outputWriter {
+		name := model.DeclaredResults
+		if withCollected {
+			name = model.AllResults
+		}
+		return func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, name, w) }
+	}
 
 	// Use only the node if there's no backup, or if the backup is outdated and the volume is still available.
 	saved := v.SavedResults(volume)
@@ -143,15 +186,17 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		if nodeErr != nil {
 			return nil, nodeErr
 		}
-		return &results{volume: volume.ID, write: fromNode}, nil
+		return &results{volume: volume.ID, open: fromNode}, nil
 	}
 
 	// Otherwise, try the node first if possible, and fall back to the backup.
-	write := savedResults(v, saved)
-	if nodeErr == nil {
-		write = withFallback(v, node, fromNode, write)
+	open := func(withCollected bool) outputWriter {
+		if nodeErr != nil {
+			return savedResults(v, saved)
+		}
+		return withFallback(v, node, fromNode(withCollected), savedResults(v, saved))
 	}
-	return &results{volume: volume.ID, write: write, outdated: saved.IsOutdated}, nil
+	return &results{volume: volume.ID, open: open, outdated: saved.IsOutdated}, nil
 }
 
 // findResultsOnNode locates a volume's files on its node. They're read through the container if last, the volume's most

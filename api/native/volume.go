@@ -20,7 +20,7 @@ import (
 type listVolumesInput struct {
 	api.Scope
 	api.Paging
-	Instance string `query:"instance" doc:"filter by instance or array task ID"`
+	Instance string `query:"instance" doc:"filter by instance or array task ID; an array or gang includes its tasks or ranks"`
 	Detached bool   `query:"detached" doc:"only volumes that aren't attached to an instance"`
 }
 
@@ -110,7 +110,7 @@ func isVolumeListed(v *api.View, in *listVolumesInput, volume *model.Volume) boo
 
 	isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
 	if in.Instance != "" {
-		return volume.Instance == in.Instance && !isTemporary
+		return !isTemporary // the candidates are the volumes of the instance and of its tasks or ranks
 	}
 	if volume.Array != "" {
 		// As long as the volume names an array task as its instance, only a filter by that task lists it.

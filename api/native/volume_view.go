@@ -25,6 +25,9 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 		shown.ResultsBackupAt = saved.CreatedAt
 	}
 
+	shown.LeftOut = leftOutOf(v, volume)
+	shown.HasPrivateResults = v.OutputsOf(volume).HasCollected && !v.CanReadCollected(volume)
+
 	shown.BackupFailure = state.BackupFailure(v.View, volume.Subject())
 	if v.CanStoreBackups() {
 		shown.BackupProblem = v.WhyBackupIsLate(volume, v.Now())

@@ -88,7 +88,7 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 
 	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, lastRun))
 	if err == nil {
-		err = node.CopyFrom(ctx, id, "", w)
+		err = node.CopyFrom(ctx, id, model.AllResults, w)
 	}
 	if model.CodeOf(err) == model.CodeTooManyRequests {
 		// The owner is copying files at the same time. CodeUnavailable makes the driver retry.

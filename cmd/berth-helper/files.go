@@ -46,6 +46,23 @@ func runTarOut(path string, w io.Writer) (code int) {
 	return code
 }
 
+// runTarResults is like runTarOut for $BERTH_RESULTS, but adds the files in dir that list names (see
+// archive.ListOutputs).
+func runTarResults(dir string, list io.Reader, w io.Writer) (code int) {
+	results := archive.Source{
+		Path:          process.ResultsPath,
+		Name:          filepath.Base(process.ResultsPath),
+		ContainerPath: process.ResultsPath,
+	}
+	outputs := archive.Source{Path: dir, ContainerPath: dir}
+
+	report := func(err error) { code = exitCodeOf(err) } // prints the error
+	if err := archive.PackWithOutputs(w, report, results, outputs, list); err != nil {
+		return exitCodeOf(fmt.Errorf("archive %s: %w", dir, err))
+	}
+	return code
+}
+
 // runTarIn unpacks a tar archive, optionally gzipped, into an existing directory as the current user. The archive is
 // trusted, because its sender can already run any command in this container.
 func runTarIn(dir string, r io.Reader) error {

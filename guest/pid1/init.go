@@ -78,11 +78,6 @@ func Run(args Args) int {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
 
-	// Redirect the job's output directory to the place where results are collected.
-	if !linkResults() {
-		return 1
-	}
-
 	if err := activate.Install(); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: shells and notebooks may not use your Python environment:", err)
 	}
@@ -99,11 +94,7 @@ func Run(args Args) int {
 		fmt.Fprintln(os.Stderr, "berth:", explanation)
 	}
 
-	code = blameSrun(code)
-	if !linkResults() { // the program may have replaced the link with a new directory
-		return max(code, 1)
-	}
-	return code
+	return blameSrun(code)
 }
 
 // containerInit is PID 1 of a container. The container runs until one of two things makes it stop:

@@ -37,7 +37,8 @@ type Summary struct {
 	Problem string       `json:"problem,omitempty" doc:"why metrics are missing or incomplete"`
 	Files   []ResultFile `json:"files,omitempty" doc:"partial listing of $BERTH_RESULTS; returned only with curve=*"`
 	// FileCount is capped, because a directory can have millions of entries.
-	FileCount int `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS (capped at 1000)"`
+	FileCount    int  `json:"file_count,omitempty" doc:"number of entries in $BERTH_RESULTS (capped at 1000)"`
+	HasCollected bool `json:"has_collected,omitempty" doc:"whether the results include files collected from the working directory"`
 }
 
 // ResultFile is an entry in the $BERTH_RESULTS directory.

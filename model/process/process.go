@@ -21,10 +21,6 @@ type ExecSpec struct {
 // HelperPath is the path of berth-helper, the utility program that berth adds to every container.
 const HelperPath = "/.berth/helper"
 
-// ResultsDirVariable is the environment variable that tells the container's init process which directory to keep as a
-// job's results.
-const ResultsDirVariable = "BERTH_RESULTS_FROM"
-
 // ActivateDir holds the shell hooks that activate the container's environment, such as a Python virtual environment, in
 // each new shell. See package guest/activate.
 const ActivateDir = "/.berth/activate"

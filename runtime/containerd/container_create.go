@@ -101,6 +101,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		CgroupPath:       r.recordedCgroupPath(c.record),
 		Pid:              int(pid),
 		StopSignal:       recordedStopSignal(c.record),
+		Dir:              recordedDir(c.record),
 		HasPreviousFiles: spec.Disk != "" && hasEntries(previous),
 		CacheProblem:     c.cacheProblem,
 	}, nil

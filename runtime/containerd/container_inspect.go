@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -92,6 +93,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 		CreatedAt:  record.CreatedAt,
 		StartedAt:  startedAt,
 		StopSignal: recordedStopSignal(record),
+		Dir:        recordedDir(record),
 	}
 
 	for key, value := range record.Labels {
@@ -153,4 +155,11 @@ func hasExecuted(pid uint32) bool {
 func recordedStopSignal(record containers.Container) int {
 	stop, _ := strconv.Atoi(record.Labels[stopSignalLabel])
 	return cmp.Or(stop, int(unix.SIGTERM))
+}
+
+// recordedDir returns a container's working directory, or "" if its record has no spec.
+func recordedDir(record containers.Container) string {
+	var spec struct{ Process struct{ Cwd string } }
+	_ = json.Unmarshal(record.Spec.GetValue(), &spec) // leaves Cwd empty
+	return spec.Process.Cwd
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Links are resolved as text, one element at a time, so they never lead to the host's files. A link can leave the results
-// and come back, usually through the one that --results creates. Outside the results, only links on the volume count, and
+// and come back, through another link to $BERTH_RESULTS. Outside the results, only links on the volume count, and
 // everything else is taken for a directory.
 
 // maxHops is Linux's limit on the links in one path.

@@ -25,21 +25,32 @@ const (
 
 var errCorrupt = errors.New("packed results are corrupt")
 
+// index is the last part of a pack.
+type index struct {
+	Entries []entry
+	Privacy privacy
+}
+
 // Pack returns the index and the content of a small tree.
 func (t *Tree) Pack(ctx context.Context) ([]byte, error) {
-	out, entries := bytes.NewBuffer(make([]byte, headerSize)), slices.Clone(t.entries)
+	out := bytes.NewBuffer(make([]byte, headerSize))
+	entries := slices.Clone(t.entries)
 	for i := range entries {
 		entries[i].Offset = int64(out.Len())
 		if err := t.copyContent(ctx, out, &t.entries[i], nil); err != nil {
 			return nil, err
 		}
 	}
-	binary.BigEndian.PutUint32(out.Bytes()[offsetAt:], uint32(out.Len())) // #nosec G115 -- the tree is small
-	if err := gob.NewEncoder(out).Encode(entries); err != nil {
+
+	indexOffset := uint32(out.Len()) // #nosec G115 -- the tree is small
+	if err := gob.NewEncoder(out).Encode(index{Entries: entries, Privacy: t.privacy}); err != nil {
 		return nil, err
 	}
+
+	// Fill in the header.
 	pack := out.Bytes()
 	copy(pack, packMagic)
+	binary.BigEndian.PutUint32(pack[offsetAt:], indexOffset)
 	binary.BigEndian.PutUint32(pack[checksumAt:], crc32.ChecksumIEEE(pack[offsetAt:]))
 	return pack, nil
 }
@@ -47,22 +58,27 @@ func (t *Tree) Pack(ctx context.Context) ([]byte, error) {
 // Load verifies a pack and returns its tree, which keeps reading from it.
 func Load(pack io.ReaderAt) (*Tree, error) {
 	from := func(offset uint32) io.Reader { return io.NewSectionReader(pack, int64(offset), 1<<32) }
-	header, sum := make([]byte, headerSize), crc32.NewIEEE()
+
+	header := make([]byte, headerSize)
 	if _, err := pack.ReadAt(header, 0); err != nil {
 		return nil, errCorrupt
 	}
+	sum := crc32.NewIEEE()
 	if _, err := io.Copy(sum, from(offsetAt)); err != nil {
 		return nil, errCorrupt
 	}
 	if string(header[:checksumAt]) != packMagic || sum.Sum32() != binary.BigEndian.Uint32(header[checksumAt:]) {
 		return nil, errCorrupt
 	}
-	var entries []entry
-	if err := gob.NewDecoder(from(binary.BigEndian.Uint32(header[offsetAt:]))).Decode(&entries); err != nil || len(entries) == 0 {
+
+	var stored index
+	indexOffset := binary.BigEndian.Uint32(header[offsetAt:])
+	if err := gob.NewDecoder(from(indexOffset)).Decode(&stored); err != nil || len(stored.Entries) == 0 {
 		return nil, errCorrupt
 	}
-	t := &Tree{byPath: map[string]int{}, pack: pack}
-	for _, e := range entries {
+
+	t := &Tree{byPath: map[string]int{}, pack: pack, privacy: stored.Privacy}
+	for _, e := range stored.Entries {
 		t.add(e)
 	}
 	return t, nil

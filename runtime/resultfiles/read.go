@@ -10,39 +10,68 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
+	"strings"
 
 	"berth/internal/platform"
 	"berth/model/listing"
 	"berth/runtime"
+	"berth/runtime/archive"
 	"berth/runtime/listdir"
 )
 
 const bufferSize = 64 << 10
+
+// WriteResults writes all the results, with the mark that archive.CopyResults expects. Unless withCollected is set, it
+// doesn't read the files that berth collected by itself.
+func (t *Tree) WriteResults(ctx context.Context, w io.Writer, withCollected bool) error {
+	if !t.privacy.HasCollected {
+		return t.WriteArchive(ctx, w, runtime.ResultsPath)
+	}
+
+	wanted := t
+	if !withCollected {
+		wanted = t.onlyDeclared()
+	}
+	return wanted.WriteArchive(ctx, archive.MarkCollected(w, t.privacy.Declared), runtime.ResultsPath)
+}
+
+// onlyDeclared returns the tree without the files that berth collected by itself.
+func (t *Tree) onlyDeclared() *Tree {
+	declared := &Tree{byPath: map[string]int{}, dir: t.dir, pack: t.pack}
+	declared.add(t.entries[0])
+	for _, e := range t.entries[1:] {
+		top, _, _ := strings.Cut(strings.TrimPrefix(e.Path, runtime.ResultsPath+"/"), "/")
+		if slices.Contains(t.privacy.Declared, top) {
+			declared.add(e)
+		}
+	}
+	return declared
+}
 
 // WriteArchive writes a file or directory as berth-helper tar-out does.
 func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error {
 	first, err := t.find(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: no such file or directory", name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
-	buffered, buffer := bufio.NewWriterSize(w, bufferSize), make([]byte, bufferSize)
-	out, top := tar.NewWriter(buffered), t.entries[first].Path
+
+	buffered := bufio.NewWriterSize(w, bufferSize)
+	out := tar.NewWriter(buffered)
+	buffer := make([]byte, bufferSize)
+	top := t.entries[first].Path
 	for i := first; i < len(t.entries) && isWithin(t.entries[i].Path, top); i++ {
 		e := &t.entries[i]
-		header := &tar.Header{Name: path.Base(name) + e.Path[len(top):], ModTime: e.ModTime, Mode: int64(e.Mode.Perm())}
-		switch e.Mode.Type() {
-		case 0:
-			header.Typeflag, header.Size = tar.TypeReg, e.Size
-		case fs.ModeDir:
-			header.Typeflag, header.Name = tar.TypeDir, header.Name+"/"
-		case fs.ModeSymlink:
-			header.Typeflag, header.Linkname = tar.TypeSymlink, e.portableTarget(top)
-		default:
+		header := e.header(top, path.Base(name))
+		if header == nil {
 			continue
 		}
-		if err = out.WriteHeader(header); err == nil {
+
+		err := out.WriteHeader(header)
+		if err == nil {
 			err = t.copyContent(ctx, out, e, buffer)
 		}
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
@@ -52,10 +81,31 @@ func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error
 			return fmt.Errorf("archive %s: %w", e.Path, err)
 		}
 	}
+
 	if err := out.Close(); err != nil {
 		return err
 	}
 	return buffered.Flush()
+}
+
+// header returns the entry's header in an archive of top, which is called topName there. It returns nil for a device,
+// pipe or socket.
+func (e *entry) header(top, topName string) *tar.Header {
+	header := &tar.Header{Name: topName + e.Path[len(top):], ModTime: e.ModTime, Mode: int64(e.Mode.Perm())}
+	switch e.Mode.Type() {
+	case 0:
+		header.Typeflag = tar.TypeReg
+		header.Size = e.Size
+	case fs.ModeDir:
+		header.Typeflag = tar.TypeDir
+		header.Name += "/"
+	case fs.ModeSymlink:
+		header.Typeflag = tar.TypeSymlink
+		header.Linkname = e.portableTarget(top)
+	default:
+		return nil
+	}
+	return header
 }
 
 var errChanged = errors.New("changed while it was being read")

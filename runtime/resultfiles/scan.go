@@ -22,6 +22,7 @@ import (
 
 	"berth/internal/platform"
 	"berth/runtime"
+	"berth/runtime/outputs"
 )
 
 // ErrNeedsContainer means that only a container can answer a request. Nothing has been written.
@@ -49,6 +50,13 @@ type Tree struct {
 	byPath  map[string]int // index in entries
 	dir     string         // on the host, if the content is on a mounted volume
 	pack    io.ReaderAt    // otherwise
+	privacy privacy
+}
+
+// privacy holds the results of outputs.Declared.
+type privacy struct {
+	HasCollected bool
+	Declared     []string
 }
 
 // entry is a file of any type. All paths are as a container sees them.
@@ -95,14 +103,21 @@ func Scan(ctx context.Context, volume, dataDir string, limits Limits) (*Tree, er
 		return nil, err
 	}
 	defer root.Close()
+
 	info, err := root.Lstat(runtime.DiskResults)
 	if err != nil || !info.IsDir() {
 		return nil, ErrNeedsContainer
 	}
+
 	s := &scanner{
-		Tree:   &Tree{byPath: map[string]int{}, dir: filepath.Join(volume, runtime.DiskResults)},
-		limits: limits, volume: root, dataDir: dataDir, user: ownerOf(info),
+		Tree:    &Tree{byPath: map[string]int{}, dir: filepath.Join(volume, runtime.DiskResults)},
+		limits:  limits,
+		volume:  root,
+		dataDir: dataDir,
+		user:    ownerOf(info),
 	}
+	s.privacy.Declared, s.privacy.HasCollected = outputs.Declared(volume)
+
 	if err := s.scan(ctx, root, runtime.DiskResults, runtime.ResultsPath); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package runtimetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -58,6 +59,7 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 			Pid:        f.nextPid,
 			CgroupPath: "/berth/" + spec.ID,
 			StopSignal: int(unix.SIGTERM),
+			Dir:        cmp.Or(spec.Dir, spec.HomeDir, "/"),
 			CreatedAt:  time.Now().UTC(),
 		},
 		args:        spec.Args,
@@ -67,7 +69,7 @@ func (f *Fake) Create(ctx context.Context, spec runtime.Spec) (runtime.Created, 
 	}
 
 	f.containers[spec.ID] = c
-	return runtime.Created{CgroupPath: c.CgroupPath, Pid: c.Pid, StopSignal: c.StopSignal}, nil
+	return runtime.Created{CgroupPath: c.CgroupPath, Pid: c.Pid, StopSignal: c.StopSignal, Dir: c.Dir}, nil
 }
 
 // Start implements runtime.Runtime.

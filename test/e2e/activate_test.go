@@ -65,7 +65,7 @@ func TestEntrypointInSubdirectory(t *testing.T) {
 	anna := newSetupUser(t)
 	anna.importImage(ociarchive.Options{Name: "tool:1", User: "1000", Config: func(c *v1.Config) { c.Entrypoint = []string{"sh", "main.sh"} }})
 	anna.write("train/berth.yaml", smallSizes+"image: tool:1\nupload: .\nresults: sub/default\n")
-	anna.write("train/main.sh", `mkdir -p "$2" && cp "$1" "$2" && cat "$BERTH_RESULTS/$1"`)
+	anna.write("train/main.sh", `mkdir -p "$2" && cp "$1" "$2" && cat "$2/$1"`)
 	anna.write("train/sub/main.sh", "exit 1")
 	anna.write("train/sub/data", "inner\n")
 	for _, args := range []string{"a -- data default", "--results out -- data out", "--results ../top -- data ../top", "--gang 2 --gpus 1 -- data default"} {

@@ -23,7 +23,7 @@ func TestArray(t *testing.T) {
 	dir, out := filepath.Join(t.TempDir(), "project"), filepath.Join(t.TempDir(), "out")
 	const script = `echo "$BERTH_ARRAY_INDEX $1 $BERTH_SWEEP_LR"; [ -s checkpoint ] && echo continued
 dd if=/dev/urandom of=checkpoint bs=1M count=24 2>/dev/null
-[ $1 = none ] && exit 0
+[ $1 = none ] && rm checkpoint && exit 0
 echo $1 > $BERTH_RESULTS/lr
 printf '{"step": 1, "loss": 9}\n{"step": 2, "loss": %s}\n' $1 > $BERTH_RESULTS/metrics.json
 [ $1 != 0.01 ] || [ $(df -m . | awk 'END { print $2 }') -gt 64 ] || exit 7

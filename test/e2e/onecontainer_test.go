@@ -16,7 +16,7 @@ import (
 )
 
 // oddResults leaves a model of $1 bytes, and every other kind of file. Its log has the checksum of the helper's archive.
-const oddResults = `cd outputs; mkdir logs; head -c $1 /dev/urandom >model; echo done >note; mkfifo pipe; ln note hard
+const oddResults = `ln -s $BERTH_RESULTS outputs; cd outputs; mkdir logs; head -c $1 /dev/urandom >model; echo done >note; mkfifo pipe; ln note hard
 ln -s $OLDPWD/outputs/note last; ln -s $BERTH_RESULTS/note best; ln -s /etc/passwd logs/out
 ` + runtime.HelperPath + ` tar-out $BERTH_RESULTS | sha256sum
 `

@@ -27,7 +27,8 @@ func TestCheckpointAndRequeue(t *testing.T) {
 	d := newDaemon(t)
 	d.Up()
 	d.Prepare()
-	const train = `cat out/run/checkpoint && rm -r out && mkdir -p out/run && echo weights >out/run/model && exit
+	const train = `cp out/run/checkpoint . && rm -r out && mkdir -p out/run && mv checkpoint out/run &&
+	echo weights >out/run/model && exit
 trap 'echo saved >out/run/checkpoint; exit' USR1
 sleep 1000 & wait`
 	project, results := t.TempDir(), filepath.Join(t.TempDir(), "results")
@@ -39,7 +40,7 @@ sleep 1000 & wait`
 		"--max-duration", "16s", "--stop-signal", "USR1", "--restart", "on-timeout:1")
 	equal(t, "exit code after "+r.Stdout+r.Stderr, r.Code, 0)
 	d.Run("job", "results", "train", results)
-	for name, want := range map[string]string{"config": "uploaded\n", "checkpoint": "saved\n", "model": "weights\n"} {
+	for name, want := range map[string]string{"checkpoint": "saved\n", "model": "weights\n"} {
 		got, _ := os.ReadFile(filepath.Join(results, name))
 		equal(t, name, string(got), want)
 	}

@@ -79,6 +79,12 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		source := archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1]), ContainerPath: args[1]}
 		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, source)
 		err = errors.Join(err, readErr)
+	case "tar-results":
+		var readErr error
+		results := archive.Source{Path: HostPath(spec, runtime.ResultsPath), Name: "results", ContainerPath: runtime.ResultsPath}
+		outputs := archive.Source{Path: HostPath(spec, args[1]), ContainerPath: args[1]}
+		err = archive.PackWithOutputs(call.Stdout, func(err error) { readErr = err }, results, outputs, call.Stdin)
+		err = errors.Join(err, readErr)
 	default:
 		err = fmt.Errorf("test/simrack doesn't simulate berth-helper %v", args)
 	}

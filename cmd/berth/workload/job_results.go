@@ -26,11 +26,13 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "results NAME [DIRECTORY]",
 		Short: "Download a job's results",
-		Long: `Download the files a job wrote to $BERTH_RESULTS. They go to DIRECTORY (default:
-NAME-results). This works for running and finished jobs, and for deleted jobs whose volume
-still exists. Later uploads skip the downloaded files. If a result replaces a file that you
-wrote or edited, yours is kept as FILE.~1~. If DIRECTORY has another job's results, they
-move to its subdirectory previous.~1~ first.
+		Long: `Download the files a job wrote to its working directory, or those it wrote to its --results
+directory or $BERTH_RESULTS. They go to DIRECTORY (default: NAME-results).
+
+This works for running and finished jobs, and for deleted jobs whose volume still exists.
+Later uploads skip the downloaded files. If a result replaces a file that you wrote or
+edited, yours is kept as FILE.~1~. If DIRECTORY has another job's results, they move to its
+subdirectory previous.~1~ first.
 
 Files that your tools act on, such as .git, .gitignore, .berthignore, berth.yaml, .vscode,
 .idea and .envrc, are skipped unless you add --all-files. With - as DIRECTORY, you get a
@@ -67,8 +69,13 @@ a deleted gang, specify a rank, e.g. train-0.`,
 				return err
 			}
 
+			volume, err := cl.Volumes.Get(ctx, runs[0].Volume)
+			if err != nil {
+				return nil //nolint:nilerr // the notes are optional
+			}
+			noteMissingResults(a, ref, []model.Volume{*volume})
 			if to != "-" {
-				noteResultsRetention(ctx, a, cl, &runs[0])
+				noteResultsRetention(ctx, a, cl, volume)
 			}
 			return nil
 		}),
@@ -215,12 +222,31 @@ func fetchVolumeResults(
 	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
-// noteResultsRetention tells the user how long the results on a run's volume are kept.
-func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, run *model.Run) {
-	volume, err := cl.Volumes.Get(ctx, run.Volume)
-	if err != nil {
-		return // the note is optional
+// noteMissingResults tells the user which of the files on a job's volumes a download of its results lacks.
+func noteMissingResults(a *cli.App, job string, volumes []model.Volume) {
+	const maxNamed = 5
+
+	if i := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.HasPrivateResults }); i >= 0 {
+		a.PrintNote("The files from the job's working directory are private")
+		a.PrintNote("To share them, ask %s to run: berth set %s --access results=members", volumes[i].Owner, job)
+		return
 	}
+
+	incomplete := slices.DeleteFunc(volumes, func(v model.Volume) bool { return v.LeftOut == "" })
+	if len(incomplete) == 0 {
+		return
+	}
+	for _, v := range incomplete[:min(len(incomplete), maxNamed)] {
+		a.PrintNote("Not in the results of %s: %s", v.Name, v.LeftOut)
+	}
+	if more := len(incomplete) - maxNamed; more > 0 {
+		a.PrintNote("The results of %d more also lack files", more)
+	}
+	a.PrintNote("To download other files: berth cp %s:PATH DIRECTORY", incomplete[0].Name)
+}
+
+// noteResultsRetention tells the user how long the results on a volume are kept.
+func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, volume *model.Volume) {
 	text := volumeRetentionText(volume)
 
 	// If the volume is deleted along with its job, the job's retention is what matters. That's the case while it's

@@ -58,6 +58,9 @@ func fetchAllPartResults(
 
 	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)",
 		copied, words.Count(len(parts), noun), to, model.TaskTableName)
+	if volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: job.ID}); err == nil {
+		noteMissingResults(a, job.Name, volumes)
+	}
 	a.PrintNote("Results are kept %s", jobRetentionText(job))
 	if failed > 0 {
 		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))

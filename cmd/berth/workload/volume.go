@@ -60,6 +60,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				{Label: "Reason", Text: words.Reason(v.Reason)},
 				{Label: "Message", Text: n.InWorkspace(v.Workspace, v.Message)},
 				{Label: "Last backup", Text: lastBackupText(v)},
+				{Label: "Not in results", Text: v.LeftOut},
 				{Label: "Failed move", Text: failureText(v.MoveFailure)},
 				{Label: "Storage policy", Text: v.Policy},
 				{Label: "Expires", Text: output.Time(v.PurgeAt)},
@@ -117,6 +118,9 @@ func lastBackupText(v *model.Volume) string {
 		text += ", up to date"
 	} else if !v.ResultsBackupAt.IsZero() {
 		text += "; results backed up " + output.Time(v.ResultsBackupAt)
+		if v.LeftOut != "" {
+			text += ", but not " + v.LeftOut
+		}
 	}
 
 	switch {
@@ -150,6 +154,7 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	return append(sections,
 		output.Section{Label: "Volume state", Text: volumeState(v) + " (on " + n.Node(v.Node) + ")"},
 		output.Section{Label: "Last backup", Text: lastBackupText(v)},
+		output.Section{Label: "Not in results", Text: v.LeftOut},
 		output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)},
 	)
 }

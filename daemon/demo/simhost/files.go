@@ -123,7 +123,10 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 
 // CopyFrom implements [model.NodeService]. It writes the file or directory name to w as a tar archive.
 func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error {
-	name = path.Clean(cmp.Or(name, runtime.ResultsPath))
+	if model.MeansResults(name) {
+		name = runtime.ResultsPath
+	}
+	name = path.Clean(name)
 	c, tree, err := h.findFiles(run, name)
 	if err != nil {
 		return err

@@ -1,0 +1,86 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"berth/model"
+	testdaemon "berth/test/support/daemon"
+	"berth/test/support/ociarchive"
+)
+
+// resultsOf downloads a job's results, and returns the names of their files.
+func (d *daemon) resultsOf(job string) string {
+	d.T.Helper()
+	dir := d.T.TempDir()
+	d.Run("job", "results", job, dir)
+
+	var names []string
+	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() && entry.Name() != ".berth-results" {
+			names = append(names, strings.TrimPrefix(path, dir+"/"))
+		}
+		return err
+	})
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	return strings.Join(names, " ")
+}
+
+// TestOutputsBecomeResults checks which of a job's files become results on a real volume, with its overlays.
+func TestOutputsBecomeResults(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna := d.newPerson("anna")
+	for _, name := range []string{"train.py", "config", "obsolete", "out/uploaded"} {
+		anna.write("lab/"+name, "uploaded")
+	}
+	project := filepath.Join(anna.home, "lab")
+
+	// The results are the same while the job runs, and after berthd has missed its end.
+	const train = "echo new >>config; rm obsolete; echo w >out/model; echo key >.env; ln -s $PWD/out/model best; echo written; " +
+		"until [ -e /tmp/end ]; do sleep 0.1; done"
+	d.submitJob("plain", train, "-d", "--upload", project)
+	d.WaitFor("plain", "running")
+	d.waitForOutput(d.runOf("plain"), "written")
+	equal(t, "results of the running job", d.resultsOf("plain"), "best config out/model")
+	d.Run("exec", "plain", "--", "sh", "-c", "(sleep 1; touch /tmp/end) >/dev/null 2>&1 &")
+	d.Kill()
+	d.Up()
+	d.Run("wait", "plain")
+	equal(t, "results of the finished job", d.resultsOf("plain"), "best config out/model")
+
+	// The directory is plain, and deleting the first attempt's files frees their space.
+	const replace = "test ! -L new && rm -rf new && mkdir tmp && head -c 35000000 /dev/zero >tmp/model && mv tmp new"
+	equal(t, "exit code", d.submitJob("named", replace, "--upload", project, "--results", "new").Code, 0)
+	d.restart("named")
+	equal(t, "results of the named directory", d.resultsOf("named"), "model")
+
+	d.submitJob("full", "mkdir -p a/b; echo w >a/b/model; cat /dev/zero >a/torn", "--upload", project)
+	equal(t, "results on a full volume", d.resultsOf("full"), "a/b/model a/torn")
+
+	d.submitJob("bare", "echo w >model")
+	equal(t, "results without an upload", d.resultsOf("bare"), "model")
+
+	anna.importImage(ociarchive.Options{
+		Name:   "baked:1",
+		User:   "0",
+		Files:  map[string][]byte{"app/train.py": nil},
+		Config: func(c *v1.Config) { c.WorkingDir = "/app" },
+	})
+	anna.write("other/berth.yaml", smallSizes+"image: baked:1\n")
+	anna.berth("other", "run", "baked", "--trust", "--results", "out", "--", "mkdir out; echo w >out/model")
+	equal(t, "results in the image's directory", d.resultsOf("anna/baked"), "model")
+}
+
+func (d *daemon) runOf(job string) string {
+	d.T.Helper()
+	return testdaemon.RunJSON[model.Instance](d.Daemon, "get", job).Run
+}
