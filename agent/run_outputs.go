@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"berth/agent/containerspec"
@@ -21,34 +22,45 @@ import (
 
 // releaseOutputs prepares a mounted volume for a container that can change the outputs of an earlier run.
 func (p *preparer) releaseOutputs(ctx context.Context, dir string) {
-	err := outputs.Unlink(ctx, dir)
-	if err == nil && p.assignment.Kind != model.KindJob {
+	run := p.assignment
+
+	// Only a job's own next attempt takes its outputs back. If anything else takes over the volume, the results stay.
+	var err error
+	switch {
+	case run.Kind != model.KindJob:
+		p.agent.linkPendingOutputs(ctx, containerspec.VolumeID(run), dir)
 		err = outputs.Reset(dir)
+	case run.Attempt > 1:
+		err = outputs.Unlink(ctx, dir, containerspec.HasResultsInRoot(run))
 	}
 	if err != nil {
-		p.agent.warn("failed to unlink the previous run's outputs; deleting them won't free space", err, "run", p.run)
+		p.agent.warn("failed to release the previous run's outputs", err, "run", p.run)
 	}
 }
 
-// beginOutputs records where a job writes, just before its container starts. A setup's product is its image, so it has
-// no outputs.
-func (r *runner) beginOutputs(ctx context.Context, job *model.Assignment) {
+// beginOutputs records where a job writes, just before its container starts. If that fails, the job must not start: it
+// would have no results, and its storage policy might then delete everything that it wrote.
+func (r *runner) beginOutputs(ctx context.Context, job *model.Assignment) error {
 	id := containerspec.VolumeID(job)
-	if id == "" || job.Kind != model.KindJob || setupcache.IsCommand(job.Spec.Command) {
-		return
+	isSetup := setupcache.IsCommand(job.Spec.Command) // its product is its image
+	if id == "" || job.Kind != model.KindJob || isSetup {
+		return nil
 	}
 
 	volume, err := r.agent.cfg.Volumes.Inspect(ctx, id)
-	if err == nil && volume.Mounted {
-		err = outputs.Begin(volume.Path, outputs.Job{
-			DataDir:    job.Spec.DataDir(),
-			WorkDir:    cmp.Or(r.container.Dir, job.Spec.StartDir()),
-			ResultsDir: job.Spec.ResultsDir,
-		})
+	if err != nil || !volume.Mounted {
+		return err
 	}
+
+	err = outputs.Begin(volume.Path, outputs.Job{
+		DataDir:    job.Spec.DataDir(),
+		WorkDir:    cmp.Or(r.container.Dir, job.Spec.StartDir()),
+		ResultsDir: job.Spec.ResultsDir,
+	})
 	if err != nil {
-		r.agent.warn("failed to record the start of the job; its outputs may not become results", err, "run", r.run)
+		return fmt.Errorf("prepare the volume for results: %w", err)
 	}
+	return nil
 }
 
 // mountResults locks the volume of a job whose processes have ended, and returns where it's mounted. It returns "" if

@@ -194,17 +194,14 @@ func (r *runner) handleCreateError(in input, err error) {
 func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := r.agent
 	a.cfg.Crash(crashBeforeStart)
-	r.beginOutputs(actionCtx, in.assignment)
+	if err := r.beginOutputs(actionCtx, in.assignment); err != nil {
+		r.handleStartError(in, err)
+		return nil
+	}
 
 	process, err := a.cfg.Runtime.Start(actionCtx, r.run)
 	if err != nil {
-		r.containerStale = true
-		if runtime.IsUnavailable(err) || errors.Is(err, runtime.ErrNotFound) {
-			r.retryLater("start", err)
-			return nil
-		}
-		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStartFailed,
-			"can't start the container's command: "+r.redact(err).Error())
+		r.handleStartError(in, err)
 		return nil
 	}
 
@@ -226,6 +223,17 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 	a.cfg.Crash(crashAfterStartSaved)
 	r.reportRunning(in)
 	return nil
+}
+
+// handleStartError schedules another try if err may be temporary, and otherwise fails the run.
+func (r *runner) handleStartError(in input, err error) {
+	r.containerStale = true
+	if runtime.IsUnavailable(err) || errors.Is(err, runtime.ErrNotFound) {
+		r.retryLater("start", err)
+		return
+	}
+	r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStartFailed,
+		"can't start the container's command: "+r.redact(err).Error())
 }
 
 // reportRunning reports the run as running, unless a readiness probe must succeed first.

@@ -10,9 +10,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"berth/runtime"
 )
+
+// maxLinkTime bounds the work for a directory with millions of files. The job's GPUs aren't released until it's done.
+const maxLinkTime = 2 * time.Minute
 
 // Link makes a job's outputs its results, by hard-linking them into the results directory of the volume mounted at dir.
 // No container may be running on the volume.
@@ -20,6 +24,11 @@ import (
 // If the outputs are already linked, Link only returns the outcome. That's nil if there has never been anything to
 // report. After an error or a crash, the next call continues the work.
 func Link(ctx context.Context, dir string) (*Outcome, error) {
+	return linkWithin(ctx, dir, maxLinkTime)
+}
+
+// linkWithin is Link with a custom time limit, after which the remaining files are left out.
+func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome, error) {
 	v, err := openVolume(dir)
 	if err != nil {
 		return nil, err
@@ -33,8 +42,11 @@ func Link(ctx context.Context, dir string) (*Outcome, error) {
 		return nil, err
 	}
 
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
 	p := v.plan()
-	linkErr := v.link(ctx, &p)
+	linkErr := v.link(bounded, &p)
 	v.forgetMissing()
 	if outcome := v.outcomeOf(&p, linkErr); outcome != (Outcome{}) || v.Outcome != nil {
 		v.Outcome = &outcome
@@ -196,16 +208,18 @@ func (l *linker) copyOwner(name string, from fs.FileInfo) error {
 }
 
 // Unlink removes the links that Link made on the volume mounted at dir. Call it before a container can write to the
-// volume again. Otherwise, a checkpoint that the container deletes would keep its space.
-func Unlink(ctx context.Context, dir string) error {
+// volume again. Otherwise, a checkpoint that the container deletes would keep its space. keepsRoot says whether that
+// container continues with the root layer that's on the volume.
+func Unlink(ctx context.Context, dir string, keepsRoot bool) error {
 	v, err := openVolume(dir)
 	if err != nil {
 		return err
 	}
 	defer v.close()
 
-	// The next container starts with a new root layer, so links to the old one are about to be the only copies.
-	if !isWithin(v.LinkedFrom, runtime.DiskData) {
+	// If the next container starts with a new root layer, links to the old one are about to be the only copies.
+	originalsStay := isWithin(v.LinkedFrom, runtime.DiskData) || (keepsRoot && isWithin(v.LinkedFrom, rootLayer))
+	if !originalsStay {
 		return nil
 	}
 

@@ -71,7 +71,7 @@ func (v testVolume) begin(resultsDir string) {
 
 func (v testVolume) beginIn(workDir, resultsDir string) {
 	v.t.Helper()
-	v.must(Unlink(v.t.Context(), v.dir))
+	v.must(Unlink(v.t.Context(), v.dir, false /* keepsRoot */))
 	v.must(Begin(v.dir, Job{DataDir: "/workspace", WorkDir: workDir, ResultsDir: resultsDir}))
 }
 
@@ -314,7 +314,7 @@ func TestLinksComeBackIfTheAttemptNeverStarts(t *testing.T) {
 	v.write("data/p/model.pt")
 	v.link()
 
-	v.must(Unlink(t.Context(), v.dir))
+	v.must(Unlink(t.Context(), v.dir, false /* keepsRoot */))
 	v.link()
 	v.wantResults("model.pt")
 }
@@ -393,4 +393,16 @@ func TestOutputsOnAFullVolume(t *testing.T) {
 
 	expect(t, "outcome", v.link(), Outcome{HasCollected: true})
 	v.wantResults("out/model.pt out/torn.pt")
+}
+
+func TestLinkGivesUpOnEndlessResults(t *testing.T) {
+	v := newVolume(t)
+	v.begin("out")
+	v.write("data/p/out/model.pt")
+
+	outcome, err := linkWithin(t.Context(), v.dir, 0)
+	v.must(err)
+	if !outcome.Incomplete || IsPending(v.dir) {
+		t.Errorf("outcome = %+v, pending = %t; want an incomplete outcome that's final", outcome, IsPending(v.dir))
+	}
 }

@@ -2,6 +2,7 @@ package outputs
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -56,6 +57,8 @@ func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
 // explain says why berth has left outputs out.
 func explain(p *plan, linkErr error) string {
 	switch {
+	case errors.Is(linkErr, context.DeadlineExceeded):
+		return "There are too many files"
 	case linkErr != nil:
 		return "Adding them failed: " + withoutPaths(linkErr).Error()
 	case len(p.tooLarge) > 0:

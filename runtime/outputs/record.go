@@ -151,7 +151,7 @@ func IsPending(dir string) bool {
 }
 
 // Reset forgets the job that used the volume mounted at dir, so that the files that are there now aren't outputs of the
-// next one. Call Unlink first.
+// next one. Its results stay.
 func Reset(dir string) error {
 	v, err := openVolume(dir)
 	if err != nil {
@@ -166,7 +166,8 @@ func Reset(dir string) error {
 		return err
 	}
 
-	// Collected stays, because the files that Unlink has kept are still private.
+	// Collected stays, because those results are still private.
+	v.LinkedFrom = ""
 	v.Job = Job{}
 	v.Since = time.Time{}
 	return v.save()

@@ -63,6 +63,12 @@ func TestOutputsBecomeResults(t *testing.T) {
 	d.restart("named")
 	equal(t, "results of the named directory", d.resultsOf("named"), "model")
 
+	// A job that takes over the volume doesn't take the earlier results away.
+	d.Run("rm", "named", "--yes", "--wait")
+	anna.write("lab/config", "edited")
+	d.submitJob("heir", "true", "--upload", project, "--volume", "named")
+	equal(t, "results after a takeover", d.resultsOf("heir"), "model")
+
 	d.submitJob("full", "mkdir -p a/b; echo w >a/b/model; cat /dev/zero >a/torn", "--upload", project)
 	equal(t, "results on a full volume", d.resultsOf("full"), "a/b/model a/torn")
 
@@ -76,8 +82,11 @@ func TestOutputsBecomeResults(t *testing.T) {
 		Config: func(c *v1.Config) { c.WorkingDir = "/app" },
 	})
 	anna.write("other/berth.yaml", smallSizes+"image: baked:1\n")
-	anna.berth("other", "run", "baked", "--trust", "--results", "out", "--", "mkdir out; echo w >out/model")
-	equal(t, "results in the image's directory", d.resultsOf("anna/baked"), "model")
+	const resume = "if [ -e out/first ]; then mv out/first out/second; else mkdir out; echo w >out/first; fi"
+	anna.berth("other", "run", "baked", "--trust", "--results", "out", "--", resume)
+	equal(t, "results in the image's directory", d.resultsOf("anna/baked"), "first")
+	d.restart("anna/baked")
+	equal(t, "results after resuming in the image's directory", d.resultsOf("anna/baked"), "second")
 }
 
 func (d *daemon) runOf(job string) string {
