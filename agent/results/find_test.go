@@ -36,7 +36,7 @@ func newVolume(t *testing.T) *testVolume {
 		func(run string) string { return filepath.Join(logs, run+".log") },
 		func(_, after string) { v.startOvers = append(v.startOvers, after) },
 	)
-	v.must(os.Mkdir(resultsOn(v.dir), 0o700))
+	v.must(os.Mkdir(filepath.Join(v.dir, "results"), 0o700))
 	return v
 }
 

@@ -19,7 +19,7 @@ import (
 // newStore returns a store, the results directory of a volume, and a function that returns the summary of run "r" on it.
 func newStore(t *testing.T) (s *Store, dir string, get func() jobmetrics.Summary) {
 	v := newVolume(t)
-	return v.store, resultsOn(v.dir), v.summary
+	return v.store, filepath.Join(v.dir, "results"), v.summary
 }
 
 // TestHostileFiles checks that a job can't read files of the host through its metrics, or block the agent.

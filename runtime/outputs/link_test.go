@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"berth/test/support/need"
+	"berth/test/support/tier"
 )
 
 // testVolume is a directory with the layout of a volume. Names are relative to it.
@@ -379,6 +380,7 @@ func TestDamagedRecordKeepsEverythingPrivate(t *testing.T) {
 }
 
 func TestOutputsOnAFullVolume(t *testing.T) {
+	tier.Gate(t)
 	need.Root(t)
 	v := testVolume{t, t.TempDir()}
 	v.must(syscall.Mount("tmpfs", v.dir, "tmpfs", 0, "size=2m"))
