@@ -404,7 +404,8 @@ func TestSpaceForSave(t *testing.T) {
 	const keepFreeMiB = 100 << 10
 	spaceWith := func(spareMiB int64, evictable ...string) (oci.Space, error) {
 		f.Statfs = func(_ string, stat *unix.Statfs_t) error {
-			*stat = unix.Statfs_t{Bsize: mib, Blocks: 10 * keepFreeMiB, Bavail: uint64(keepFreeMiB + spareMiB)}
+			free := uint64(keepFreeMiB + spareMiB)
+			*stat = unix.Statfs_t{Bsize: mib, Blocks: 10 * keepFreeMiB, Bfree: free, Bavail: free}
 			return nil
 		}
 		return f.SpaceForSave(t.Context(), oci.SpaceRequest{Name: anna.StoredName("next:1"), Evictable: evictable})
