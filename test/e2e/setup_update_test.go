@@ -81,7 +81,7 @@ func TestIncrementalSetup(t *testing.T) {
 	lab.run("torch 20000, six 1", "", "six torch")
 
 	// An update that replaces a large package is discarded, and the clean build in its place is the next starting image.
-	lab.run("jax 20000, exporter 1", "jax jax exporter", "exporter jax yes")
+	lab.run("jax 20000, exporter 1", "jax exporter jax exporter", "exporter jax yes")
 	lab.run("jax 20000, six 1", "six", "jax six")
 	lab.run("jax 20000, six 1", "jax six", "jax six", "--rebuild")
 }
