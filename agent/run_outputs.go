@@ -137,7 +137,7 @@ func (a *Agent) copyResultsFromContainer(ctx context.Context, container string, 
 		return err
 	}
 	if dir == "" {
-		return a.Server.CopyResults(ctx, container, nil, w)
+		return a.CopyResults(ctx, container, nil, w)
 	}
 
 	var running *outputs.Preview
@@ -156,7 +156,7 @@ func (a *Agent) copyResultsFromContainer(ctx context.Context, container string, 
 	} else if declared, hasCollected := outputs.Declared(dir); hasCollected {
 		w = archive.MarkCollected(w, declared)
 	}
-	return a.Server.CopyResults(ctx, container, running, w)
+	return a.CopyResults(ctx, container, running, w)
 }
 
 // volumeDirOf returns where the volume of a run's container or a file container is mounted, or "" if it has none.
