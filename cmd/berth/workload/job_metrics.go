@@ -42,7 +42,7 @@ The file holds a single JSON object, or one object per line.`,
 				return err
 			}
 
-			view := metricsTableView(names, readSweepValues(c.Context(), cl, args[0]))
+			view := metricsTableView(names, readTasks(c.Context(), cl, args[0]))
 			printErr := output.PrintList(a.Printer, view, reports)
 			if !a.IsForPeople() {
 				return printErr
@@ -88,17 +88,34 @@ func metricsNotes(reports []jobmetrics.Report) map[string][]string {
 	return notes
 }
 
-// metricsTableView returns a table with one column for each of the named metrics. sweepValues holds each task's --sweep
-// parameters, keyed by task ID. If there are any, the table has a column for them too.
-func metricsTableView(names []string, sweepValues map[string]string) output.View[jobmetrics.Report] {
+// metricsTableView returns a table with one column for each of the named metrics. tasks holds an array's tasks, keyed by
+// ID, and is empty for other jobs.
+func metricsTableView(names []string, tasks map[string]*model.Instance) output.View[jobmetrics.Report] {
+	hasValues := false
+	hasFailures := false
+	for _, task := range tasks {
+		hasValues = hasValues || valuesText(task) != ""
+		hasFailures = hasFailures || task.Status == model.StatusFailed
+	}
+
+	taskColumn := func(title string, text func(*model.Instance) string) output.Column[jobmetrics.Report] {
+		cell := func(r *jobmetrics.Report) string {
+			if task := tasks[r.Instance]; task != nil {
+				return text(task)
+			}
+			return ""
+		}
+		return output.Column[jobmetrics.Report]{Title: title, Cell: cell}
+	}
+
 	columns := []output.Column[jobmetrics.Report]{
 		{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }},
 	}
-	if len(sweepValues) > 0 {
-		columns = append(columns, output.Column[jobmetrics.Report]{
-			Title: "VALUES",
-			Cell:  func(r *jobmetrics.Report) string { return sweepValues[r.Instance] },
-		})
+	if hasFailures { // a task that crashed after a few steps may have the best value
+		columns = append(columns, taskColumn("STATUS", (*model.Instance).JobStatus))
+	}
+	if hasValues {
+		columns = append(columns, taskColumn("VALUES", valuesText))
 	}
 	for _, name := range names {
 		columns = append(columns, output.Column[jobmetrics.Report]{
@@ -153,18 +170,16 @@ func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetri
 	return cli.ListAll(ctx, cl.Metrics(job), client.ListOptions{})
 }
 
-// readSweepValues returns the sweep values of each task in an array, such as "lr=0.1 seed=2", keyed by task ID. The
-// result is empty if the job isn't an array.
-func readSweepValues(ctx context.Context, cl *client.Client, array string) map[string]string {
+// readTasks returns an array's tasks, keyed by ID. The result is empty if the job isn't an array.
+func readTasks(ctx context.Context, cl *client.Client, array string) map[string]*model.Instance {
 	// Ignore the error, which means that the job isn't an array.
-	jobs, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array})
-	values := map[string]string{}
-	for i := range jobs {
-		if text := valuesText(&jobs[i]); text != "" {
-			values[jobs[i].ID] = text
-		}
+	list, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array})
+
+	tasks := map[string]*model.Instance{}
+	for i := range list {
+		tasks[list[i].ID] = &list[i]
 	}
-	return values
+	return tasks
 }
 
 func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(name)) }

@@ -65,3 +65,16 @@ func TestSortByMetric(t *testing.T) {
 		}
 	}
 }
+
+func TestRankingMarksFailedTasks(t *testing.T) {
+	tasks := map[string]*model.Instance{"0": {Kind: model.KindJob, Status: model.StatusRunning}}
+	if columns := metricsTableView(nil, tasks).Columns; len(columns) != 1 {
+		t.Errorf("got %d columns without a failure, want only the name", len(columns))
+	}
+
+	tasks["1"] = &model.Instance{Kind: model.KindJob, Status: model.StatusFailed}
+	columns := metricsTableView(nil, tasks).Columns
+	if got := columns[len(columns)-1].Cell(&jobmetrics.Report{Instance: "1"}); got != "FAILED" {
+		t.Errorf("the failed task's status is %q", got)
+	}
+}
