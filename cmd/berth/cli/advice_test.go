@@ -20,3 +20,12 @@ func TestAddOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyNamesCanNameAnOwner(t *testing.T) {
+	args := []string{"train", "results/train"}
+	for usage, want := range map[string]int{"NAME [DIRECTORY]": 1, "NAME...": 2, "FILE": 0} {
+		if got := namesAmong(args, strings.Fields(usage)); len(got) != want {
+			t.Errorf("with the usage %q, the names are %q", usage, got)
+		}
+	}
+}

@@ -48,8 +48,7 @@ type App struct {
 	// args is the whole command line, without the program name.
 	args []string
 
-	// nameArgs holds the command's positional arguments if they name objects, meaning that the first argument in its
-	// usage line is NAME or INSTANCE. Otherwise it's nil.
+	// nameArgs holds the command's positional arguments that name objects.
 	nameArgs []string
 
 	// subject is the job that the output is about, or nil. Suggested commands use the job's ID if its name is

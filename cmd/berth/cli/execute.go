@@ -100,12 +100,8 @@ func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 		return nil // a command line that the shell is still completing isn't expected to be valid
 	}
 
-	// If the arguments are names, remember them so that suggested commands can refer to the same objects.
-	if usage := argumentsOf(c); len(usage) > 0 {
-		if strings.HasPrefix(usage[0], "NAME") || strings.HasPrefix(usage[0], "INSTANCE") {
-			a.nameArgs = args
-		}
-	}
+	// Remember the names, so that suggested commands can refer to the same objects.
+	a.nameArgs = namesAmong(args, argumentsOf(c))
 
 	if err := checkEmptyArguments(c, args); err != nil {
 		return err
@@ -144,4 +140,21 @@ func (f *checkedFile) Write(p []byte) (int, error) {
 		f.writeErr = err
 	}
 	return n, err
+}
+
+// namesAmong returns the arguments that name objects, given the arguments in the command's usage line. Others, such as
+// the directory results/train, can look just like OWNER/NAME.
+func namesAmong(args, usage []string) []string {
+	if len(args) == 0 || len(usage) == 0 {
+		return nil
+	}
+
+	switch first := usage[0]; {
+	case !strings.HasPrefix(first, "NAME") && !strings.HasPrefix(first, "INSTANCE"):
+		return nil
+	case strings.HasSuffix(first, "..."):
+		return args
+	default:
+		return args[:1]
+	}
 }
