@@ -64,15 +64,13 @@ func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome,
 
 // link carries out a plan.
 func (v *volume) link(ctx context.Context, p *plan) error {
-	if !p.named && len(p.taken) == 0 {
+	if p.choice != named && len(p.taken) == 0 {
 		return nil
 	}
 
 	// Save the record first, so that a crash can't leave links that look like the job's own results.
 	v.LinkedFrom = p.source
-	for _, e := range p.taken {
-		v.Collected = append(v.Collected, path.Base(e.name))
-	}
+	v.Collected = append(v.Collected, p.takenTop()...)
 	slices.Sort(v.Collected)
 	v.Collected = slices.Compact(v.Collected)
 	if err := v.save(); err != nil {
@@ -88,7 +86,7 @@ func (v *volume) link(ctx context.Context, p *plan) error {
 		}
 	}
 
-	if p.named {
+	if p.choice == named {
 		walkErr := walkAll(ctx, v.root, p.source, func(name string, info fs.FileInfo) (bool, error) {
 			add(name, info)
 			return true, nil

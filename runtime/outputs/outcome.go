@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"berth/internal/words"
+	"berth/runtime"
 )
 
 // Outcome says what became of a job's outputs.
@@ -19,7 +20,7 @@ type Outcome struct {
 	HasCollected bool
 	// LeftOut names the largest outputs that aren't among the results, for the user. It's empty if there are none.
 	LeftOut string
-	// Incomplete is set if berth left them out, as opposed to the user choosing other results.
+	// Incomplete is set if the user may want them, because she hasn't given them up by choosing other results.
 	Incomplete bool
 	// Warning is a message for the job's log, or empty.
 	Warning string
@@ -27,22 +28,22 @@ type Outcome struct {
 
 // outcomeOf describes a plan that has been carried out. linkErr is why some of its files couldn't be linked, or nil.
 func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
-	leftOut := slices.Concat(p.tooLarge, p.others)
+	leftOut := v.leftOutBy(p)
 	if linkErr != nil {
 		leftOut = append(leftOut, p.taken...)
 	}
-	if linkErr != nil && p.named {
+	if linkErr != nil && p.choice == named {
 		leftOut = append(leftOut, entry{name: p.source, isDir: true, uncounted: true})
 	}
 
 	o := Outcome{
 		HasCollected: len(v.Collected) > 0,
 		LeftOut:      v.describe(leftOut),
-		Incomplete:   linkErr != nil || (p.collects() && len(leftOut) > 0),
+		Incomplete:   linkErr != nil || v.mayBeWanted(p, leftOut),
 	}
 
 	var warnings []string
-	if v.Job.ResultsDir != "" && p.collects() {
+	if v.Job.ResultsDir != "" && p.choice == collected {
 		warnings = append(warnings, fmt.Sprintf("--results directory %q has no files on the job's volume", v.Job.ResultsDir))
 	}
 	if o.Incomplete {
@@ -63,8 +64,12 @@ func explain(p *plan, linkErr error) string {
 		return "Adding them failed: " + withoutPaths(linkErr).Error()
 	case len(p.tooLarge) > 0:
 		return fmt.Sprintf("Without --results DIR, results are limited to %s and %d files", words.Bytes(MaxBytes), MaxFiles)
+	case p.choice == named:
+		return "Results come from the --results directory"
+	case p.choice == written:
+		return "The job wrote files to $BERTH_RESULTS, so only those are results"
 	default:
-		return "Results come from $BERTH_RESULTS, and then from the working directory"
+		return "Results come from the working directory, without its hidden files"
 	}
 }
 
@@ -84,11 +89,16 @@ func (v *volume) describe(entries []entry) string {
 	const maxNamed = 3
 
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.bytes, a.bytes) })
-	workDir := v.Job.pathOf(v.workDir())
+
+	// The names have to work with berth cp, which resolves relative paths in the data directory.
+	base := v.workDir()
+	if isWithin(base, rootLayer) {
+		base = runtime.DiskData
+	}
 
 	var parts []string
 	for _, e := range entries[:min(len(entries), maxNamed)] {
-		name := strings.TrimPrefix(v.Job.pathOf(e.name), workDir+"/")
+		name := strings.TrimPrefix(v.Job.pathOf(e.name), v.Job.pathOf(base)+"/")
 		name = fmt.Sprintf("%.60s", words.Sanitize(strings.ToValidUTF8(name, "?")))
 		if e.isDir {
 			name += "/"

@@ -45,26 +45,25 @@ func readPreview(dir string) (*Preview, error) {
 	}
 	defer v.close()
 
-	if named := v.namedDir(); named != "" {
-		names, err := readNames(v.root, named, maxPreviewed)
-		return &Preview{Dir: v.Job.pathOf(named), Files: []string{"."}, Top: v.statAll(named, names)}, err
-	}
-
 	p := v.plan()
+	if p.choice == named {
+		names, err := readNames(v.root, p.source, maxPreviewed)
+		return &Preview{Dir: v.Job.pathOf(p.source), Files: []string{"."}, Top: v.statAll(p.source, names)}, err
+	}
 	if len(p.taken) == 0 {
 		return nil, nil
 	}
 
 	preview := &Preview{Dir: v.Job.pathOf(p.source), Collected: true, Declared: v.declaredNames()}
-	var names []string
 	for _, e := range p.taken {
-		names = append(names, path.Base(e.name))
 		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), func(name string, _ fs.FileInfo) {
 			if len(preview.Files) < MaxFiles { // the job may have added files since the plan
 				preview.Files = append(preview.Files, strings.TrimPrefix(name, p.source+"/"))
 			}
 		})
 	}
+
+	names := p.takenTop()
 	preview.Top = v.statAll(p.source, names[:min(len(names), maxPreviewed)])
 	return preview, nil
 }

@@ -58,7 +58,8 @@ type volume struct {
 	dir  string
 	root *os.Root
 
-	budget int // how many more entries may be read in search of outputs
+	budget int      // how many more entries may be read in search of outputs
+	hidden []string // the hidden entries that the search has passed, except those of well-known tools
 }
 
 // openVolume opens the volume mounted at dir. The caller must close it.

@@ -28,11 +28,12 @@ const (
 //
 // Walk reads at most limit entries, and reports whether it saw all of them. A missing directory counts as empty.
 func Walk(root *os.Root, dir string, limit int, visit func(name string, info fs.FileInfo)) (complete bool) {
-	return walk(root, dir, &limit, visit)
+	return walk(root, dir, &limit, visit, func(string) {})
 }
 
-// walk is like Walk, but subtracts the entries that it reads from *budget.
-func walk(root *os.Root, dir string, budget *int, visit func(name string, info fs.FileInfo)) (complete bool) {
+// walk is like Walk, but subtracts the entries that it reads from *budget. It passes the names that IsIgnored rules
+// out to ignored.
+func walk(root *os.Root, dir string, budget *int, visit func(string, fs.FileInfo), ignored func(string)) (complete bool) {
 	complete = true
 	for queue := []string{dir}; len(queue) > 0; queue = queue[1:] {
 		parent := queue[0]
@@ -50,10 +51,11 @@ func walk(root *os.Root, dir string, budget *int, visit func(name string, info f
 			}
 			*budget--
 
+			name := path.Join(parent, base)
 			if IsIgnored(base) {
+				ignored(name)
 				continue
 			}
-			name := path.Join(parent, base)
 			if isTooLong(name) {
 				complete = false
 				continue

@@ -1,6 +1,9 @@
 package e2e
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,4 +95,35 @@ func TestOutputsBecomeResults(t *testing.T) {
 func (d *daemon) runOf(job string) string {
 	d.T.Helper()
 	return testdaemon.RunJSON[model.Instance](d.Daemon, "get", job).Run
+}
+
+// TestTrimSparesOutputs runs a sweep whose tasks save their models where berth doesn't collect them.
+func TestTrimSparesOutputs(t *testing.T) {
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+
+	dirs := []string{"/output", "/tmp/.checkpoints", "/workspace/.checkpoints", "/workspace/out"}
+	const train = `echo plot >$BERTH_RESULTS/plot.png; mkdir $0; echo w >$0/model.pt; echo $0`
+	for i, dir := range dirs {
+		sweep := fmt.Sprint("sweep", i)
+		d.Run("run", "-d", sweep, "--array", "0-0", "--storage-policy", "delete", "--var", "image="+testdaemon.ImageName,
+			"--cpus", "0.5", "--memory", "128MiB", "--storage", "64MiB", "--", "sh", "-c", train, dir)
+		d.Run("wait", sweep)
+	}
+
+	for i, dir := range dirs {
+		task := fmt.Sprint("sweep", i, "_0")
+		d.Eventually("the node has handled the trim of "+task, func(ctx context.Context) error {
+			volume, err := d.Client.Volumes.Get(ctx, d.runOf(task))
+			if err == nil && volume.IdleMiB == 0 {
+				return errors.New("the volume is still in use")
+			}
+			return err
+		})
+
+		wantText(t, d.Run("get", task), strings.TrimPrefix(dir, "/workspace/")+"/ (2 B)")
+		wantText(t, d.Run("ls", task+":"+dir), "model.pt")
+	}
 }

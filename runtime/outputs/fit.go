@@ -1,0 +1,124 @@
+package outputs
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+)
+
+// Limits on what berth collects by itself.
+const (
+	MaxBytes = 2 << 30
+	MaxFiles = 10_000
+)
+
+// maxGroupsInPart is how many groups a directory can have and still be taken in part. With more, it's probably a
+// dataset, and an arbitrary part of that would only use up the limits.
+const maxGroupsInPart = 100
+
+// group is some entries of one directory that are taken together or not at all.
+type group []entry
+
+// total adds up a group. If it has several entries, their name is a pattern, as in "out/checkpoint-*".
+func (g group) total() entry {
+	sum := g[0]
+	for _, e := range g[1:] {
+		sum.name = patternOf(e.name)
+		sum.files += e.files
+		sum.bytes += e.bytes
+		sum.uncounted = sum.uncounted || e.uncounted
+	}
+	return sum
+}
+
+var number = regexp.MustCompile(`[0-9]+(\.[0-9]+)?`)
+
+// patternOf replaces the numbers in a name's last element with asterisks.
+func patternOf(name string) string {
+	dir, base := path.Split(name)
+	return dir + number.ReplaceAllLiteralString(base, "*")
+}
+
+// groupNumbered groups the entries whose names differ only in their numbers. Results with just the oldest checkpoints
+// would look complete, and they aren't what anybody wants.
+func groupNumbered(entries []entry) (groups []group) {
+	indexes := map[string]int{}
+	for _, e := range entries {
+		pattern := patternOf(e.name)
+		if i, found := indexes[pattern]; found {
+			groups[i] = append(groups[i], e)
+		} else {
+			indexes[pattern] = len(groups)
+			groups = append(groups, group{e})
+		}
+	}
+	return groups
+}
+
+// fitter chooses the outputs in source that fit within the limits.
+type fitter struct {
+	*volume
+	source string
+
+	taken []entry
+	files int
+	bytes int64
+}
+
+// take takes as much of the groups as fits, and returns the rest.
+func (f *fitter) take(groups []group) (rest []entry) {
+	// Take the smallest first. Logs, plots and the final model then fit, even if the checkpoints don't.
+	slices.SortStableFunc(groups, func(a, b group) int { return cmp.Compare(a.total().bytes, b.total().bytes) })
+	var tooLarge []group
+	for _, g := range groups {
+		if !f.takeWhole(g) {
+			tooLarge = append(tooLarge, g)
+		}
+	}
+
+	// Many projects write everything below one directory, so look inside the ones that didn't fit.
+	for _, g := range tooLarge {
+		if len(g) == 1 && g[0].isDir && g[0].name != f.source {
+			rest = append(rest, f.takePart(g[0])...)
+		} else {
+			rest = append(rest, g.total())
+		}
+	}
+	return rest
+}
+
+// takeWhole takes a group if it fits, and reports whether it did.
+func (f *fitter) takeWhole(g group) bool {
+	total := g.total()
+	if total.uncounted || f.bytes+total.bytes > MaxBytes || f.files+total.files > MaxFiles {
+		return false
+	}
+
+	f.taken = append(f.taken, g...)
+	f.files += total.files
+	f.bytes += total.bytes
+	return true
+}
+
+// takePart takes as much of a directory as fits, and returns the rest.
+func (f *fitter) takePart(dir entry) (rest []entry) {
+	whole := []entry{dir}
+	if isTooLong(dir.name + "/x") {
+		return whole
+	}
+
+	entries := f.search(f.source, dir.name)
+	groups := groupNumbered(entries)
+	listed := !slices.ContainsFunc(entries, func(e entry) bool { return e.name == dir.name })
+	if !listed || len(groups) > maxGroupsInPart {
+		return whole
+	}
+
+	takenBefore := len(f.taken)
+	rest = f.take(groups)
+	if len(f.taken) == takenBefore {
+		return whole
+	}
+	return rest
+}

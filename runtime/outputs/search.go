@@ -1,0 +1,149 @@
+package outputs
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"berth/runtime/archive"
+)
+
+// Limits on the search, which also passes the files that the job didn't write. Each top-level entry has its own limit,
+// so that one dataset can't hide the entries after it.
+const (
+	maxSearchedEntries = 200_000
+	maxSearchedPerTop  = 40_000
+)
+
+// entry is a file or directory, with the totals of the outputs in it.
+type entry struct {
+	name  string
+	isDir bool
+	files int
+	bytes int64
+	// hasData is set if it has a regular file, and not just symlinks.
+	hasData bool
+	// hasModel is set if it has a file that looks like a trained model.
+	hasModel bool
+	// hasPackages is set if it has installed Python packages.
+	hasPackages bool
+	// uncounted is set if the search ran into a limit or an error, so there may be more than the totals say.
+	uncounted bool
+}
+
+// search returns the entries of dir that have outputs in them. dir is source or is below it.
+func (v *volume) search(source, dir string) []entry {
+	return v.searchExcept(source, dir, func(string) bool { return false })
+}
+
+// searchExcept is like search, but doesn't look at the names that skip returns true for.
+func (v *volume) searchExcept(source, dir string, skip func(name string) bool) (found []entry) {
+	limit := min(v.budget, maxSearchedPerTop)
+	names, err := readNames(v.root, dir, limit+1)
+	if err != nil || len(names) > limit {
+		found = append(found, entry{name: dir, isDir: true, uncounted: true})
+	}
+	v.budget -= min(len(names), limit)
+
+	for _, base := range names {
+		name := path.Join(dir, base)
+		if IsIgnored(base) {
+			v.noteIgnored(name)
+			continue
+		}
+		if skip(name) {
+			continue
+		}
+		if e := v.measure(source, name); e.files > 0 || e.uncounted {
+			found = append(found, e)
+		}
+	}
+	return found
+}
+
+// measure adds up the outputs in top, which is a file or directory in source.
+func (v *volume) measure(source, top string) entry {
+	e := entry{name: top}
+	allowed := min(v.budget, maxSearchedPerTop)
+	left := allowed
+
+	complete := v.eachOutput(source, top, &left, func(name string, info fs.FileInfo) {
+		e.isDir = name != top
+		e.hasData = e.hasData || info.Mode().IsRegular()
+		e.hasModel = e.hasModel || isModel(name, info)
+		e.hasPackages = e.hasPackages || strings.Contains(name, "/site-packages/")
+		e.files++
+		e.bytes += min(info.Size(), maxCountedSize)
+	})
+	v.budget -= allowed - left
+
+	if !complete {
+		e.isDir = true
+		e.uncounted = true
+	}
+	return e
+}
+
+// maxCountedSize keeps the sum of many sparse files from overflowing.
+const maxCountedSize = 1 << 44
+
+// eachOutput calls visit for each output in top, which is a file or directory in source. budget and complete are as in
+// walk.
+func (v *volume) eachOutput(source, top string, budget *int, visit func(string, fs.FileInfo)) (complete bool) {
+	visitOutput := func(name string, info fs.FileInfo) {
+		if v.isOutput(source, name, info) {
+			visit(name, info)
+		}
+	}
+
+	info, err := v.root.Lstat(top)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if !info.IsDir() {
+		visitOutput(top, info)
+		return true
+	}
+	return walk(v.root, top, budget, visitOutput, v.noteIgnored)
+}
+
+// isOutput reports whether the job created or changed a file in source, and a copy of source would have a use for it.
+func (v *volume) isOutput(source, name string, info fs.FileInfo) bool {
+	if !isLinkable(info) || changedAt(info).Before(v.Since) {
+		return false
+	}
+	if info.Mode().IsRegular() {
+		return true
+	}
+
+	target, err := v.portableTarget(source, name)
+	return err == nil && archive.IsInside(strings.TrimPrefix(name, source+"/"), target)
+}
+
+// changedAt returns a file's ctime. Unlike the modification time, it's new after tar, cp -p and mv.
+func changedAt(info fs.FileInfo) time.Time {
+	return time.Unix(info.Sys().(*syscall.Stat_t).Ctim.Unix())
+}
+
+// portableTarget returns the target of a symlink in source. A target in source becomes relative, so that the link also
+// works in the results.
+func (v *volume) portableTarget(source, name string) (string, error) {
+	target, err := v.root.Readlink(name)
+	if err != nil || archive.IsInside(strings.TrimPrefix(name, source+"/"), target) {
+		return target, err
+	}
+
+	linkDir := v.Job.pathOf(path.Dir(name))
+	absolute := path.Clean(target)
+	if !path.IsAbs(target) {
+		absolute = path.Join(linkDir, target)
+	}
+	if !isWithin(absolute, v.Job.pathOf(source)) {
+		return target, nil
+	}
+	return filepath.Rel(linkDir, absolute)
+}
