@@ -20,8 +20,9 @@ import (
 // A job's outputs are the files that it writes to its working directory. They become results when an attempt ends. See
 // runtime/outputs/DESIGN.md.
 
-// releaseOutputs prepares a mounted volume for a container that can change the outputs of an earlier run.
-func (p *preparer) releaseOutputs(ctx context.Context, dir string) {
+// releaseOutputs prepares a mounted volume for a container that can change the outputs of an earlier run. It reports
+// whether that container needs the volume's root layer, because an earlier attempt of its job has outputs there.
+func (p *preparer) releaseOutputs(ctx context.Context, dir string) (inRoot bool) {
 	run := p.assignment
 
 	// Only a job's own next attempt takes its outputs back. If anything else takes over the volume, the results stay.
@@ -30,12 +31,14 @@ func (p *preparer) releaseOutputs(ctx context.Context, dir string) {
 	case run.Kind != model.KindJob:
 		p.agent.linkPendingOutputs(ctx, containerspec.VolumeID(run), dir)
 		err = outputs.Reset(dir)
-	case run.Attempt > 1:
-		err = outputs.Unlink(ctx, dir, containerspec.HasResultsInRoot(run))
+	case run.Attempt > 1 || p.restarting:
+		inRoot = outputs.InRootLayer(dir)
+		err = outputs.Unlink(ctx, dir, inRoot)
 	}
 	if err != nil {
 		p.agent.warn("failed to release the previous run's outputs", err, "run", p.run)
 	}
+	return inRoot
 }
 
 // beginOutputs records where a job writes, just before its container starts. If that fails, the job must not start: it

@@ -12,7 +12,7 @@ import (
 
 // This file finds the outputs that aren't among the results, so that the user hears of them and a trim spares them.
 
-// leftOutBy returns the outputs that a plan leaves out, anywhere on the volume. Call it after the plan is carried out.
+// leftOutBy returns the outputs that a plan leaves out, anywhere on the volume.
 func (v *volume) leftOutBy(p *plan) []entry {
 	others := v.searchAround(runtime.DiskData, p.source)
 
@@ -26,13 +26,31 @@ func (v *volume) leftOutBy(p *plan) []entry {
 	return slices.Concat(p.tooLarge, p.passed, others)
 }
 
+// InRootLayer reports whether the job on the volume mounted at dir has outputs outside its data directory, or may have.
+// Its next attempt then has to continue with the same root layer.
+func InRootLayer(dir string) bool {
+	v, err := openVolume(dir)
+	if err != nil {
+		return true
+	}
+	defer v.close()
+
+	if v.Since.IsZero() {
+		return false
+	}
+	p := v.plan()
+	return isWithin(p.source, rootLayer) || slices.ContainsFunc(v.leftOutBy(&p), entry.isInRootLayer)
+}
+
+func (e entry) isInRootLayer() bool { return isWithin(e.name, rootLayer) }
+
 // mayBeWanted reports whether the user may want some of the outputs that a plan leaves out.
 func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 	switch {
 	case p.choice == collected:
 		// She hasn't said what she wants.
 		return len(leftOut) > 0
-	case slices.ContainsFunc(leftOut, func(e entry) bool { return isWithin(e.name, rootLayer) }):
+	case slices.ContainsFunc(leftOut, entry.isInRootLayer):
 		// A trim deletes the root layer whatever the storage policy is, so she hasn't agreed to that.
 		return true
 	case p.choice == written:

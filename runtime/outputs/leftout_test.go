@@ -75,6 +75,7 @@ func TestWhatIsLeftOut(t *testing.T) {
 			outcome := v.link()
 			expect(t, "left out", outcome.LeftOut, tt.leftOut)
 			expect(t, "incomplete", outcome.Incomplete, tt.incomplete)
+			expect(t, "in the root layer", InRootLayer(v.dir), strings.HasPrefix(tt.leftOut, "/"))
 			expect(t, "has a warning", outcome.Warning != "", tt.incomplete)
 		})
 	}
