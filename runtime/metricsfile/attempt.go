@@ -15,6 +15,8 @@ type attempt struct {
 	logged   []track // from the framework's logs
 	reported []track // from the metrics files
 
+	runs map[string]run // by source
+
 	// firstCheckpoint and lastCheckpoint are the steps of the Trainer's oldest and newest checkpoints, or 0.
 	firstCheckpoint, lastCheckpoint int
 
@@ -24,6 +26,8 @@ type attempt struct {
 
 // read reads the files, which must all have changed since the attempt started.
 func (a *attempt) read(files []File) {
+	a.runs = map[string]run{}
+
 	// Frameworks often log the same numbers in several formats, so use only the first that has any.
 	for _, readLogs := range []func([]File){a.readEventFiles, a.readTrainerStates, a.readCSVFiles} {
 		readLogs(files)
@@ -43,7 +47,7 @@ func (a *attempt) readEventFiles(files []File) {
 		found := a.readFile(file, func(in *io.SectionReader, start int64) contents {
 			return readEvents(io.NewSectionReader(in, start, in.Size()-start), budget)
 		})
-		a.logged = mergeTracks(a.logged, found.tracks(sourceOf(file.Name), file.IsPrivate), (*track).extend)
+		a.addLog(file, sourceOf(file.Name), found)
 	}
 }
 
@@ -55,7 +59,7 @@ func (a *attempt) readCSVFiles(files []File) {
 		found := a.readFile(file, func(in *io.SectionReader, start int64) contents {
 			return readCSV(in, start, budget, a.finished)
 		})
-		a.logged = mergeTracks(a.logged, found.tracks(sourceOf(file.Name), file.IsPrivate), (*track).extend)
+		a.addLog(file, sourceOf(file.Name), found)
 	}
 }
 
@@ -66,8 +70,8 @@ func (a *attempt) newestLogs(logs []File) []File {
 	return newest(logs, maxLogs)
 }
 
-// readTrainerStates reads the newest usable state. That's decided by time and not by step, because a Trainer that
-// starts over leaves its old checkpoints in place for a while.
+// readTrainerStates reads the newest usable state in each output directory. That's decided by time and not by step,
+// because a Trainer that starts over leaves its old checkpoints in place for a while.
 func (a *attempt) readTrainerStates(files []File) {
 	states := newest(ofFormat(files, formatTrainerState), len(files))
 	for _, file := range states {
@@ -79,12 +83,39 @@ func (a *attempt) readTrainerStates(files []File) {
 		}
 	}
 
-	for _, file := range slices.Backward(newest(states, maxTrainerStates)) {
-		found := a.readFile(file, func(in *io.SectionReader, _ int64) contents { return readTrainerState(in) })
-		a.logged = found.tracks("", file.IsPrivate)
-		if len(a.logged) > 0 {
-			return
+	type state struct {
+		file  File
+		found contents
+	}
+	var usable []state
+	done := map[string]bool{} // by output directory
+	reads := 0
+	budget := int64(maxTrainerBytes)
+
+	for _, file := range slices.Backward(states) {
+		dir := outputDir(file.Name)
+		if done[dir] {
+			continue
 		}
+
+		reads++
+		budget -= min(file.Size, ChunkBytes)
+		if reads > maxLogs || budget < 0 {
+			if len(usable) > 0 {
+				a.addProblem("showing only the newest of the trainer_state.json files")
+			}
+			break
+		}
+
+		found := a.readFile(file, func(in *io.SectionReader, _ int64) contents { return readTrainerState(in) })
+		if len(found.metrics) > 0 {
+			usable = append(usable, state{file, found})
+			done[dir] = true
+		}
+	}
+
+	for _, s := range slices.Backward(usable) {
+		a.addLog(s.file, "", s.found)
 	}
 }
 

@@ -17,6 +17,8 @@ type File struct {
 	Name     string
 	Size     int64
 	Modified time.Time
+	// Order is how many files the search of the same place found before this one. A dataset's files come late.
+	Order int
 	// IsPrivate is set for a file that berth found outside the job's results.
 	IsPrivate bool
 	// IsNeverUploaded is set for a file that only the job can have created, however old it looks.
@@ -72,7 +74,7 @@ func IsMetricsFile(name string) bool { return formatOf(name) == formatJSON }
 const (
 	maxLogs = 64
 	// maxCSVHeaders limits how many CSV files are checked for being logs. Most of a job's CSV files are data.
-	maxCSVHeaders = 1000
+	maxCSVHeaders = 2000
 )
 
 // ofFormat returns the files that have a format, in their original order.
@@ -90,7 +92,7 @@ func newest(files []File, limit int) []File {
 
 // csvLogs returns the CSV files that are logs, oldest first.
 func csvLogs(files []File) []File {
-	return slices.DeleteFunc(newest(ofFormat(files, formatCSV), maxCSVHeaders), func(file File) bool {
+	return slices.DeleteFunc(likelyLogs(ofFormat(files, formatCSV)), func(file File) bool {
 		in, err := file.Open()
 		if err != nil {
 			return true
@@ -101,6 +103,20 @@ func csvLogs(files []File) []File {
 		return columns == nil
 	})
 }
+
+// likelyLogs returns at most maxCSVHeaders of the CSV files, oldest first. Half of them are the newest, which a dataset
+// that came with the job can't crowd out. The others were found first, which holds up against one that it's writing.
+func likelyLogs(files []File) []File {
+	const half = maxCSVHeaders / 2
+	recent := newest(files, half)
+	older := files[:len(files)-len(recent)]
+
+	slices.SortStableFunc(older, func(a, b File) int { return cmp.Compare(a.Order, b.Order) })
+	return newest(slices.Concat(older[:min(len(older), half)], recent), maxCSVHeaders)
+}
+
+// SkipsCSVFiles reports whether there are too many CSV files to check all of them for being logs.
+func SkipsCSVFiles(files []File) bool { return len(ofFormat(files, formatCSV)) > maxCSVHeaders }
 
 // fairShare returns how many bytes to read from each file at most, so that no more than total bytes are read from all of
 // them. Small files are read in full, however large the others are.
@@ -130,7 +146,7 @@ func MaxBytesRead(files []File) (total int64) {
 	}
 
 	return min(byFormat[formatJSON], MaxBytes) + min(byFormat[formatEvents], MaxBytes) +
-		min(byFormat[formatTrainerState], maxTrainerStates*ChunkBytes) + min(byFormat[formatCSV], maxCSVBytes)
+		min(byFormat[formatTrainerState], maxTrainerBytes) + min(byFormat[formatCSV], maxCSVBytes)
 }
 
 // contents is what one file says.

@@ -76,6 +76,8 @@ func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Re
 	current.read(h.Changed(files))
 	logged, reported, restart := h.joinWith(current)
 
+	current.addProblem(describeRuns(logged))
+
 	logged, complete := withinLimits(logged)
 	tracks := withUniqueNames(logged)
 	for _, t := range reported {
@@ -94,6 +96,7 @@ func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Re
 func (h *History) joinWith(current *attempt) (logged, reported []track, restart Restart) {
 	j := &joiner{repeatsCheckpoint: current.firstCheckpoint > 0 && current.firstCheckpoint <= h.Checkpoint}
 	logged = j.join(h.Logged, current.logged)
+	markSuperseded(logged)
 	reported = j.join(h.Reported, current.reported)
 	return logged, reported, j.restart()
 }

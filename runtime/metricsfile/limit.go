@@ -20,7 +20,8 @@ func pointsPerCurve(curves int) int {
 }
 
 // withinLimits returns at most MaxMetrics of the tracks, with their curves downsampled. The sources take turns, so that
-// one with too many metrics can't hide another, and each source starts with its key metrics.
+// one with too many metrics can't hide another, and each source starts with its key metrics. Superseded tracks get
+// the places that are left.
 func withinLimits(tracks []track) (kept []track, complete bool) {
 	turns := turnsOf(tracks)
 	indexes := make([]int, len(tracks))
@@ -50,13 +51,18 @@ func turnsOf(tracks []track) []int {
 	taken := map[string]int{} // by source
 
 	for i, t := range tracks {
-		if taken[t.Source] < reservedMetrics && jobmetrics.IsKey([]byte(t.Name)) {
+		if !t.isSuperseded && taken[t.Source] < reservedMetrics && jobmetrics.IsKey([]byte(t.Name)) {
 			taken[t.Source]++
 			turns[i] = taken[t.Source]
 		}
 	}
 	for i, t := range tracks {
-		if turns[i] == 0 {
+		switch {
+		case t.isSuperseded && jobmetrics.IsKey([]byte(t.Name)):
+			turns[i] = len(tracks) + 1
+		case t.isSuperseded:
+			turns[i] = len(tracks) + 2
+		case turns[i] == 0:
 			taken[t.Source]++
 			turns[i] = taken[t.Source]
 		}

@@ -41,6 +41,7 @@ func (j *joiner) restart() Restart {
 // keeps its value, so that a restarted task keeps its place in a sweep's ranking.
 func (j *joiner) join(earlier, current []track) []track {
 	earlier = followMoves(earlier, current)
+	current = continueRuns(earlier, current)
 
 	// A cumulative file has been restored from a checkpoint only if all of its curves have.
 	restored := !j.repeatsCheckpoint
@@ -57,7 +58,7 @@ func (j *joiner) join(earlier, current []track) []track {
 }
 
 // followMoves returns the earlier tracks with the sources that they have now. Some programs pick a new directory each
-// time they start, such as train2 after train. A track has moved if both lists have its name only once.
+// time they start, such as train2 after train. A track has moved if both lists have its name in only one source.
 func followMoves(earlier, current []track) []track {
 	earlierSources := sourcesByName(earlier)
 	currentSources := sourcesByName(current)
@@ -74,7 +75,9 @@ func followMoves(earlier, current []track) []track {
 func sourcesByName(tracks []track) map[string][]string {
 	sources := map[string][]string{}
 	for _, t := range tracks {
-		sources[t.Name] = append(sources[t.Name], t.Source)
+		if !slices.Contains(sources[t.Name], t.Source) {
+			sources[t.Name] = append(sources[t.Name], t.Source)
+		}
 	}
 	return sources
 }
@@ -119,12 +122,7 @@ func startsWith(later, earlier *jobmetrics.Curve) bool {
 		return false
 	}
 
-	before := earlier.Values[0]
-	after := later.Values[0]
-	if before == nil || after == nil {
-		return before == after
-	}
-	return *before == *after
+	return isSameValue(earlier.Values[0], later.Values[0])
 }
 
 // observe takes note of the step at which the current attempt continued a curve.

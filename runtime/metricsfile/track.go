@@ -15,7 +15,11 @@ import (
 type track struct {
 	// Source tells apart tracks with the same name. See sourceOf. It's empty for the tracks from metrics files.
 	Source string `json:"source,omitempty"`
+	// Run counts the runs in the same source before the track's own. See runs.go.
+	Run int `json:"run,omitempty"`
 	jobmetrics.Metric
+
+	isSuperseded bool // see markSuperseded
 
 	// These are copied from the contents of the track's first file in the current attempt.
 	isAppended, isCumulative bool
@@ -49,9 +53,12 @@ func (c *contents) tracks(source string, private bool) (tracks []track) {
 }
 
 // trackKey identifies a track among those of the logs, or those of the metrics files.
-type trackKey struct{ source, name string }
+type trackKey struct {
+	source, name string
+	run          int
+}
 
-func (t *track) key() trackKey { return trackKey{t.Source, t.Name} }
+func (t *track) key() trackKey { return trackKey{t.Source, t.Name, t.Run} }
 
 // mergeTracks adds the later tracks to the earlier ones. For a track that's in both, it calls merge to update the
 // earlier one.
@@ -129,6 +136,8 @@ func splice(earlier, later *jobmetrics.Curve) *jobmetrics.Curve {
 // withUniqueNames returns the tracks with the names to show. If tracks share a name, each gets the last element of its
 // source as a prefix, as in "validation/epoch_loss", or the whole source if that's not enough. Other names have no
 // prefix, so that they're the same for the tasks of a sweep, which often log to differently named directories.
+//
+// Superseded tracks come last, and have their run in front of that name, as in "run1/val_loss".
 func withUniqueNames(tracks []track) []track {
 	tracks = withoutRepeatedProgress(tracks)
 
@@ -136,19 +145,27 @@ func withUniqueNames(tracks []track) []track {
 	nameUses := map[string]int{}
 	shortNameUses := map[string]int{}
 	for _, t := range tracks {
-		nameUses[t.Name]++
-		shortNameUses[shortName(t)]++
+		if !t.isSuperseded {
+			nameUses[t.Name]++
+			shortNameUses[shortName(t)]++
+		}
 	}
+
+	latest := slices.DeleteFunc(slices.Clone(tracks), func(t track) bool { return t.isSuperseded })
+	superseded := slices.DeleteFunc(tracks, func(t track) bool { return !t.isSuperseded })
 
 	var named []track
 	taken := map[string]bool{}
-	for _, t := range tracks {
+	for _, t := range slices.Concat(latest, superseded) {
 		name := t.Name
 		if nameUses[name] > 1 {
 			name = shortName(t)
 			if shortNameUses[name] > 1 {
 				name = path.Join(t.Source, t.Name)
 			}
+		}
+		if t.isSuperseded {
+			name = runPrefix(t.Run) + "/" + name
 		}
 
 		t.Name = shortened(name)

@@ -12,8 +12,9 @@ import (
 // Hugging Face's Trainer writes a trainer_state.json into each checkpoint. It has everything that was logged up to that
 // checkpoint, including what earlier attempts logged if the Trainer resumed from one of theirs.
 
-// maxTrainerStates is how many states are tried, newest first, to find one that isn't damaged or still being written.
-const maxTrainerStates = 4
+// maxTrainerBytes limits the states that are read, newest first. It allows for several of the largest size, because some
+// may be damaged or still being written.
+const maxTrainerBytes = 4 * ChunkBytes
 
 // readTrainerState reads the log in a trainer_state.json. It returns no metrics if the file is incomplete, because
 // they'd be older than those in the previous checkpoint.
@@ -39,9 +40,22 @@ func readTrainerState(file *io.SectionReader) contents {
 	return log
 }
 
+// outputDir returns the Trainer's output_dir, given the name of a trainer_state.json in it or in one of its checkpoints.
+func outputDir(name string) string {
+	if checkpointStep(name) > 0 {
+		return path.Dir(path.Dir(name))
+	}
+	return path.Dir(name)
+}
+
 // checkpointStep returns the step of the checkpoint that has the named trainer_state.json, or 0 if it isn't in one.
 func checkpointStep(name string) int {
-	step, err := strconv.Atoi(strings.TrimPrefix(path.Base(path.Dir(name)), "checkpoint-"))
+	digits, inCheckpoint := strings.CutPrefix(path.Base(path.Dir(name)), "checkpoint-")
+	if !inCheckpoint {
+		return 0
+	}
+
+	step, err := strconv.Atoi(digits)
 	if err != nil {
 		return 0
 	}
