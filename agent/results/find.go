@@ -11,21 +11,16 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/metricsfile"
-	"berth/runtime/outputs"
 	"berth/runtime/tenantfiles"
 )
 
 // This file finds the files that may have a job's metrics. Their names are relative to the job's volume.
 
-// Limits on the entries that are read in search of logs.
+// Limits on the turns that a walk takes in search of logs. A turn looks at one log, or at up to a hundred other names.
 const (
-	maxSearched = 10_000 // below each of the places that are searched
-	// If that's not enough, the first few subdirectories are searched again separately, so that a dataset in one of them
-	// can't hide the logs in another.
-	maxSubdirectories          = 20
-	maxSearchedPerSubdirectory = 500
-	// maxSearchedInCode is low, because every job's start waits for that search.
-	maxSearchedInCode = 1000
+	maxTurnsPerPlace = 10_000
+	// maxTurnsInCode is low, because every job's start waits for that search.
+	maxTurnsInCode = 500
 )
 
 // rootLayer has the job's changes to its image's files.
@@ -45,7 +40,9 @@ type search struct {
 	files    []metricsfile.File
 	twins    []metricsfile.File // other names of the files, such as their hard links in the results
 	problems []string
-	entries  int // how many were looked at
+
+	turns      int  // how many the walks took
+	isCutShort bool // whether there may be more files
 
 	volume string
 	inodes map[uint64]string // the name of each of the files
@@ -82,11 +79,11 @@ func findInCode(code string, p places) (files []metricsfile.File) {
 	}
 	defer root.Close()
 
-	outputs.Walk(root, ".", maxSearchedInCode, func(name string, info fs.FileInfo) {
+	walk(root, ".", maxTurnsInCode, func(name string, info fs.FileInfo) {
 		onVolume := path.Join(runtime.DiskData, name)
 		isRead := metricsfile.IsLog(name) ||
 			(metricsfile.IsMetricsFile(name) && path.Dir(onVolume) == path.Join(p.WorkDir, p.ResultsDir))
-		if isRead && info.Mode().IsRegular() {
+		if isRead {
 			file := newFile(code, name, info)
 			file.Name = onVolume
 			files = append(files, file)
@@ -115,10 +112,8 @@ func (s *search) addLogs(dir string, from origin) {
 // addRootLayer adds the files of a job that works in a directory of its image. Which one isn't known here.
 func (s *search) addRootLayer(resultsDir string) {
 	s.walk(rootLayer, func(name string, info fs.FileInfo) {
-		installed := strings.Contains(name, "/site-packages/") || strings.Contains(name, "/dist-packages/")
 		inNamedDir := resultsDir != "" && strings.HasSuffix(path.Dir(name), path.Join("/", resultsDir))
 		switch {
-		case installed:
 		case metricsfile.IsMetricsFile(name) && inNamedDir:
 			s.add(name, info, declared)
 		case metricsfile.IsLog(name):
@@ -127,7 +122,7 @@ func (s *search) addRootLayer(resultsDir string) {
 	})
 }
 
-// walk calls visit for the regular files below dir. It may visit a file twice.
+// walk calls visit for the files below dir that are named like logs or metrics files.
 func (s *search) walk(dir string, visit func(name string, info fs.FileInfo)) {
 	root, err := os.OpenRoot(s.volume)
 	if err != nil {
@@ -135,22 +130,13 @@ func (s *search) walk(dir string, visit func(name string, info fs.FileInfo)) {
 	}
 	defer root.Close()
 
-	var subdirectories []string
-	visitEntry := func(name string, info fs.FileInfo) {
-		s.entries++
-		if info.Mode().IsRegular() {
-			visit(name, info)
-		}
-		if info.IsDir() && path.Dir(name) == dir && len(subdirectories) < maxSubdirectories {
-			subdirectories = append(subdirectories, name)
-		}
-	}
+	first := len(s.files)
+	turns, complete := walk(root, dir, maxTurnsPerPlace, visit)
+	s.turns += turns
+	s.isCutShort = s.isCutShort || !complete
 
-	if outputs.Walk(root, dir, maxSearched, visitEntry) {
-		return
-	}
-	for _, subdirectory := range subdirectories {
-		outputs.Walk(root, subdirectory, maxSearchedPerSubdirectory, visitEntry)
+	for i := range s.files[first:] {
+		s.files[first+i].Order = i
 	}
 }
 

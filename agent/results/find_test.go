@@ -232,23 +232,74 @@ func TestHostileVolume(t *testing.T) {
 	}
 }
 
+// fill creates count empty files, named by format and their number. Links are quicker to create than files.
+func (v *testVolume) fill(format string, count int) {
+	v.t.Helper()
+	v.write("empty", "")
+	for i := range count {
+		name := v.path(fmt.Sprintf(format, i))
+		v.must(os.MkdirAll(filepath.Dir(name), 0o700))
+		v.must(os.Link(v.path("empty"), name))
+	}
+}
+
 func TestDatasetHidesNoLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t)
 		v.begin()
-		v.write("data/images/0", "")
-		for i := range maxSearched {
-			v.must(os.Link(v.path("data/images/0"), v.path(fmt.Sprint("data/images/", i+1))))
-		}
-		v.write("data/logs/version_0/a.csv", csvLog("loss"))
+		v.fill("data/outputs/run1/samples/%d/a.png", maxTurnsPerPlace)
+		v.write("data/outputs/run1/tb/version_0/a.csv", csvLog("loss"))
 		v.want("loss[1 2] private")
+		if problem := v.summary().Problem; problem != "" {
+			t.Errorf("a job with metrics has the problem %q", problem)
+		}
 
 		// Searching so many files is expensive, so it isn't repeated for each request.
-		v.write("data/logs/version_0/a.csv", csvLog("later"))
+		v.write("data/outputs/run1/tb/version_0/a.csv", csvLog("later"))
 		v.want("loss[1 2] private")
 		time.Sleep(time.Minute)
 		v.want("later[1 2] private")
+
+		// A job that replaces its log empties it first.
+		v.write("data/outputs/run1/tb/version_0/a.csv", "")
+		time.Sleep(time.Minute)
+		v.want("later[1 2] private")
+
+		v.store.Forget("r")
+		v.wantSearchNotice()
 	})
+}
+
+// wantSearchNotice checks that the user hears of the skipped files, both before and after the end of the run.
+func (v *testVolume) wantSearchNotice() {
+	v.t.Helper()
+	live := v.summary()
+	v.must(v.store.Save("r", v.dir))
+	if !v.store.IsSaved("r") {
+		v.t.Error("nothing was saved")
+	}
+
+	for _, s := range []jobmetrics.Summary{live, v.summary()} {
+		if !strings.Contains(s.Problem, "too many files to search") {
+			v.t.Errorf("got the problem %q", s.Problem)
+		}
+	}
+}
+
+func TestNewerCSVFilesHideNoLogs(t *testing.T) {
+	v := newVolume(t)
+	v.begin()
+	v.write("data/logs/a.csv", csvLog("loss"))
+	v.write("results/b.csv", csvLog("score"))
+	for i := range 2500 {
+		v.write(fmt.Sprintf("data/predictions/%d.csv", i), "")
+	}
+	v.want("loss[1 2] private", "score[1 2]")
+
+	v.must(os.Remove(v.path("data/logs/a.csv")))
+	v.must(os.Remove(v.path("results/b.csv")))
+	v.store.Forget("r")
+	v.wantSearchNotice()
 }
 
 // Only what's read counts toward the pause between reads.

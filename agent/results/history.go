@@ -151,6 +151,21 @@ func (s *sources) summarize(finished bool) (jobmetrics.Summary, metricsfile.Rest
 	return summary, restart
 }
 
+// skipsFiles reports whether the job has so many files that a log may have been missed.
+func (s *sources) skipsFiles() bool {
+	return s.isCutShort || metricsfile.SkipsCSVFiles(s.history.Changed(s.files))
+}
+
+// withSearchNotice explains a summary that has no metrics, if files were skipped. A job that has metrics isn't warned,
+// because the skipped files are most likely its dataset.
+func withSearchNotice(s jobmetrics.Summary, skipsFiles bool) jobmetrics.Summary {
+	if skipsFiles && len(s.Metrics) == 0 {
+		s.AddProblem("found no metrics, but the job has too many files to search them all. " +
+			"If it writes logs, keep them in a top-level directory of their own, such as logs/")
+	}
+	return s
+}
+
 // counted returns a copy of file that adds the number of bytes read from it to *total.
 func counted(file metricsfile.File, total *int64) metricsfile.File {
 	open := file.Open

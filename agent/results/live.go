@@ -13,8 +13,8 @@ import (
 const (
 	// bytesPerSecond limits the work for a run whose files change all the time: large files are read less often.
 	bytesPerSecond = 512 << 10
-	// bytesPerEntry is how many bytes take about as long to read as it takes to look at a directory entry.
-	bytesPerEntry = 512
+	// bytesPerTurn is how many bytes take about as long to read as a turn of a walk takes.
+	bytesPerTurn = 1024
 )
 
 // snapshot is what was last read from a run's volume.
@@ -23,6 +23,9 @@ type snapshot struct {
 	restart metricsfile.Restart
 	version uint64    // see sources.version
 	expires time.Time // the volume isn't read again before this time
+
+	// skipsFiles is kept apart from the summary, which outlasts a read that finds nothing. See sources.skipsFiles.
+	skipsFiles bool
 
 	// isSettled is set once it's known whether the run started training over.
 	isSettled bool
@@ -33,20 +36,20 @@ type snapshot struct {
 func (s *Store) readLive(ctx context.Context, run, volume string) jobmetrics.Summary {
 	known := s.snapshotOf(run)
 	if time.Now().Before(known.expires) {
-		return known.summary
+		return known.shown()
 	}
 
 	select {
 	case s.readers <- struct{}{}:
 		defer func() { <-s.readers }()
 	case <-ctx.Done():
-		return known.summary
+		return known.shown()
 	}
 
 	// Another request may have read the run while this one waited.
 	known = s.snapshotOf(run)
 	if time.Now().Before(known.expires) {
-		return known.summary
+		return known.shown()
 	}
 
 	latest := known.refreshed(volume)
@@ -57,7 +60,11 @@ func (s *Store) readLive(ctx context.Context, run, volume string) jobmetrics.Sum
 	if !known.isSettled && latest.restart.StartedOverAfter != "" {
 		s.startedOver(run, latest.restart.StartedOverAfter)
 	}
-	return latest.summary
+	return latest.shown()
+}
+
+func (known snapshot) shown() jobmetrics.Summary {
+	return withSearchNotice(known.summary, known.skipsFiles)
 }
 
 func (s *Store) snapshotOf(run string) snapshot {
@@ -69,7 +76,7 @@ func (s *Store) snapshotOf(run string) snapshot {
 // refreshed returns the snapshot, updated from the volume if any of its files have changed.
 func (known snapshot) refreshed(volume string) snapshot {
 	found := scan(volume)
-	cost := int64(found.entries) * bytesPerEntry
+	cost := int64(found.turns) * bytesPerTurn
 
 	if version := found.version(); version != known.version {
 		summary, restart := found.summarize(false /* finished */)
@@ -80,6 +87,8 @@ func (known snapshot) refreshed(volume string) snapshot {
 		known.version = version
 		cost += found.bytesRead
 	}
+
+	known.skipsFiles = found.skipsFiles()
 
 	hasAnswer := known.restart != metricsfile.Restart{} || !found.history.HasMetrics()
 	known.isSettled = known.isSettled || hasAnswer

@@ -99,6 +99,7 @@ func (s *Store) Save(run, volume string) error {
 		s.startedOver(run, restart.StartedOverAfter)
 	}
 
+	summary = withSearchNotice(summary, found.skipsFiles())
 	summary = withFiles(summary, volume)
 	if summary.IsEmpty() {
 		return nil
