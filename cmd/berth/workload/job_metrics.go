@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -69,11 +70,22 @@ The file holds a single JSON object, or one object per line.`,
 // metricsNotes returns the lines to print about each job's metrics, keyed by its ID. They say why metrics are missing or
 // incomplete, and whether training started over. Advice is given only once.
 func metricsNotes(reports []jobmetrics.Report) map[string][]string {
+	// The tasks of a sweep tend to have the same problem, so only the first of them gets a note.
+	unreported := map[string]int{}
+	for _, r := range reports {
+		unreported[r.Problem]++
+	}
+
 	notes := map[string][]string{}
 	lastStartedOver := ""
 	for _, r := range reports {
-		if r.Problem != "" {
-			notes[r.Instance] = append(notes[r.Instance], r.Name+": "+words.Sanitize(r.Problem))
+		if count := unreported[r.Problem]; r.Problem != "" && count > 0 {
+			names := r.Name
+			if count > 1 {
+				names += fmt.Sprintf(" and %d more", count-1)
+			}
+			notes[r.Instance] = append(notes[r.Instance], names+": "+words.Sanitize(r.Problem))
+			delete(unreported, r.Problem)
 		}
 		if r.StartedOverAfter != "" {
 			note := r.Name + ": " + model.DescribeStartOver(words.Sanitize(r.StartedOverAfter))

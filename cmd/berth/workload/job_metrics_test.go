@@ -78,3 +78,15 @@ func TestRankingMarksFailedTasks(t *testing.T) {
 		t.Errorf("the failed task's status is %q", got)
 	}
 }
+
+func TestCommonProblemIsNotedOnce(t *testing.T) {
+	reports := []jobmetrics.Report{{Instance: "a", Name: "grid_0"}, {Instance: "b", Name: "grid_1"}}
+	for i := range reports {
+		reports[i].Problem = "torn"
+	}
+
+	notes := metricsNotes(reports)
+	if len(notes) != 1 || notes["a"][0] != "grid_0 and 1 more: torn" {
+		t.Errorf("notes = %q", notes)
+	}
+}
