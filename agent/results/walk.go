@@ -26,14 +26,7 @@ const (
 	listBytes = 4096
 	// queuedPerTurn is how many entries can be queued for the price of a turn, which bounds a walk's memory.
 	queuedPerTurn = 16
-
-	// Each access through os.Root opens all the directories in a name, so these limits bound the time of a turn.
-	maxDepth     = 64
-	maxNameBytes = 2048
 )
-
-// environmentMarkers are the entries that make their directory an environment or a cache, as in package outputs.
-var environmentMarkers = []string{"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}
 
 // walker is the state of one call of walk.
 type walker struct {
@@ -42,7 +35,7 @@ type walker struct {
 	buffer []byte
 
 	queued  int  // how many entries have been queued
-	tooDeep bool // whether an entry was skipped because of maxDepth or maxNameBytes
+	tooDeep bool // whether an entry was skipped because its name is too long
 }
 
 // walk calls visit for the regular files below dir that are named like logs or metrics files. Names are relative to root.
@@ -135,7 +128,7 @@ func (l *listing) add(w *walker, name string, e entry) {
 	switch {
 	case outputs.IsIgnored(e.base) || installed:
 	case !e.isDir && !metricsfile.IsLog(e.base) && !metricsfile.IsMetricsFile(e.base):
-	case len(name)+len(e.base) >= maxNameBytes || strings.Count(name, "/") >= maxDepth:
+	case outputs.IsTooLong(name + "/" + e.base):
 		w.tooDeep = true
 	case e.isDir:
 		l.enqueue(w, e.base, newDirectory(name, e.base))
@@ -168,7 +161,7 @@ func (l *listing) enqueue(w *walker, base string, t task) {
 
 // isEnvironment looks up the markers by name, because they may come last in a long listing.
 func isEnvironment(dir *os.File) bool {
-	for _, marker := range environmentMarkers {
+	for _, marker := range outputs.EnvironmentMarkers {
 		if _, err := lstatAt(dir, marker); err == nil {
 			return true
 		}

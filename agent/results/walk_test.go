@@ -88,7 +88,7 @@ func TestWalkSkipsEnvironments(t *testing.T) {
 
 func TestWalkLimitsItsDepth(t *testing.T) {
 	v := newVolume(t)
-	v.write("data/"+strings.Repeat("a/", maxDepth)+"a.csv", "")
+	v.write("data/"+strings.Repeat("a/", 64)+"a.csv", "")
 	if names, _, complete := v.walk(1000); len(names) > 0 || complete {
 		t.Errorf("got %q; complete: %t", names, complete)
 	}

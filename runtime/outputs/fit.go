@@ -104,7 +104,7 @@ func (f *fitter) takeWhole(g group) bool {
 // takePart takes as much of a directory as fits, and returns the rest.
 func (f *fitter) takePart(dir entry) (rest []entry) {
 	whole := []entry{dir}
-	if isTooLong(dir.name + "/x") {
+	if IsTooLong(dir.name + "/x") {
 		return whole
 	}
 

@@ -180,7 +180,7 @@ func isModel(name string, info fs.FileInfo) bool {
 
 // resultsHaveModel reports whether a model is known to be among the results.
 func (v *volume) resultsHaveModel() (found bool) {
-	Walk(v.root, runtime.DiskResults, maxSearchedPerTop, func(name string, info fs.FileInfo) {
+	v.walk(runtime.DiskResults, new(maxSearchedPerTop), func(name string, info fs.FileInfo) {
 		found = found || isModel(name, info)
 	})
 	return found

@@ -44,7 +44,7 @@ func (v *volume) resolve(containerPath string) string {
 		var element string
 		element, rest, _ = strings.Cut(rest, "/")
 		next := path.Join(at, element)
-		if hops > maxHops || isTooLong(next) {
+		if hops > maxHops || IsTooLong(next) {
 			return ""
 		}
 

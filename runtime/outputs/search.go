@@ -108,7 +108,7 @@ func (v *volume) eachOutput(source, top string, budget *int, visit func(string, 
 		visitOutput(top, info)
 		return true
 	}
-	return walk(v.root, top, budget, visitOutput, v.noteIgnored)
+	return v.walk(top, budget, visitOutput)
 }
 
 // isOutput reports whether the job created or changed a file in source, and a copy of source would have a use for it.

@@ -23,21 +23,15 @@ const (
 	maxNameBytes = 2048
 )
 
-// Walk calls visit for each entry below dir, shallowest first. Names are relative to root. It skips hidden entries,
-// environments and caches, and doesn't follow symlinks.
+// walk calls visit for each entry below dir, shallowest first. It skips hidden entries, environments and caches, and
+// doesn't follow symlinks. A missing directory counts as empty.
 //
-// Walk reads at most limit entries, and reports whether it saw all of them. A missing directory counts as empty.
-func Walk(root *os.Root, dir string, limit int, visit func(name string, info fs.FileInfo)) (complete bool) {
-	return walk(root, dir, &limit, visit, func(string) {})
-}
-
-// walk is like Walk, but subtracts the entries that it reads from *budget. It passes the names that IsIgnored rules
-// out to ignored.
-func walk(root *os.Root, dir string, budget *int, visit func(string, fs.FileInfo), ignored func(string)) (complete bool) {
+// It subtracts the entries that it reads from *budget, and reports whether that was enough to see all of them.
+func (v *volume) walk(dir string, budget *int, visit func(name string, info fs.FileInfo)) (complete bool) {
 	complete = true
 	for queue := []string{dir}; len(queue) > 0; queue = queue[1:] {
 		parent := queue[0]
-		names, err := readNames(root, parent, *budget+1)
+		names, err := readNames(v.root, parent, *budget+1)
 		if err != nil {
 			complete = false
 		}
@@ -53,14 +47,14 @@ func walk(root *os.Root, dir string, budget *int, visit func(string, fs.FileInfo
 
 			name := path.Join(parent, base)
 			if IsIgnored(base) {
-				ignored(name)
+				v.noteIgnored(name)
 				continue
 			}
-			if isTooLong(name) {
+			if IsTooLong(name) {
 				complete = false
 				continue
 			}
-			info, err := root.Lstat(name)
+			info, err := v.root.Lstat(name)
 			if err != nil {
 				complete = complete && errors.Is(err, fs.ErrNotExist) // a running job has just deleted it
 				continue
@@ -75,7 +69,8 @@ func walk(root *os.Root, dir string, budget *int, visit func(string, fs.FileInfo
 	return complete
 }
 
-func isTooLong(name string) bool {
+// IsTooLong reports whether a name on a volume is too long or too deep for a search to visit it.
+func IsTooLong(name string) bool {
 	return len(name) > maxNameBytes || strings.Count(name, "/") > maxDepth
 }
 
@@ -111,10 +106,10 @@ func IsIgnored(base string) bool {
 	return hidden || base == "__pycache__" || base == "node_modules"
 }
 
-// marksEnvironment reports whether an entry with this base name makes its directory an environment or a cache.
-func marksEnvironment(base string) bool {
-	return base == "pyvenv.cfg" || base == "conda-meta" || base == "CACHEDIR.TAG"
-}
+// EnvironmentMarkers are the base names of the entries that make their directory an environment or a cache.
+var EnvironmentMarkers = []string{"pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"}
+
+func marksEnvironment(base string) bool { return slices.Contains(EnvironmentMarkers, base) }
 
 // walkAll calls visit for every entry below dir, depth first and without a limit on their number. It enters a directory
 // if visit returns true. It stops at the first error.
@@ -149,7 +144,7 @@ type visitor func(name string, info fs.FileInfo) (enter bool, err error)
 
 // walkEntry is like walkAll, but starts with the entry itself.
 func walkEntry(ctx context.Context, root *os.Root, name string, visit visitor) error {
-	if isTooLong(name) {
+	if IsTooLong(name) {
 		return syscall.ENAMETOOLONG
 	}
 	info, err := root.Lstat(name)

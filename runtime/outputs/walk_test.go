@@ -2,21 +2,20 @@ package outputs
 
 import (
 	"io/fs"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 )
 
-// walked returns the names that Walk visits below "data", and its result.
+// walked returns the names that walk visits below "data", and its result.
 func (v testVolume) walked(limit int) (names string, complete bool) {
 	v.t.Helper()
-	root, err := os.OpenRoot(v.dir)
+	opened, err := openVolume(v.dir)
 	v.must(err)
-	defer root.Close()
+	defer opened.close()
 
 	var all []string
-	complete = Walk(root, "data", limit, func(name string, _ fs.FileInfo) {
+	complete = opened.walk("data", &limit, func(name string, _ fs.FileInfo) {
 		all = append(all, strings.TrimPrefix(name, "data/"))
 	})
 	return strings.Join(all, " "), complete
