@@ -116,7 +116,7 @@ func (n nodeRuns) CheckRunning(ctx context.Context, run string) error {
 				"container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
 				Advise("It will resume once space has been freed")
 		}
-		return a.disk.WaitUntilResumed(ctx, run) // no command can start in a paused container
+		return nil
 	}
 
 	// The container isn't running: the run is unknown, has finished, or hasn't started yet.

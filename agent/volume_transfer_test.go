@@ -17,6 +17,7 @@ import (
 	"berth/agent/hostcheck"
 	"berth/internal/chunks"
 	"berth/model"
+	"berth/model/process"
 	"berth/runtime"
 )
 
@@ -222,20 +223,47 @@ func TestPauseAndFullDisk(t *testing.T) {
 		h.cluster.orderTransfer(false)
 		release := h.volumes.Block("Pause")
 		backedUp := beginCall(d.transfer)
-		exec := beginCall(func() error { return nodeRuns{d.Agent}.CheckRunning(t.Context(), "run-1") })
 		for _, percent := range []int64{100, 0, 100} {
 			used.Store(percent)
 			advance(time.Second)
 			h.checkFrozen(t, "in the pause", true)
 		}
-		if len(exec) > 0 {
-			t.Error("a command doesn't wait for the end of the pause")
-		}
 		release()
-		checkCode(t, "the backup and the command", errors.Join(<-backedUp, <-exec), "")
+		checkCode(t, "the backup", <-backedUp, "")
 		h.checkFrozen(t, "after the pause", true)
 		advance(guard.ThawDelay)
 		h.checkFrozen(t, "after the guard's thaw", true)
+	})
+}
+
+func (d *daemon) runCat() error {
+	_, err := d.Exec(context.Background(), "run-1", process.ExecSpec{Command: []string{"cat"}}, process.ExecStreams{})
+	return err
+}
+
+func TestCommandWaitsForPause(t *testing.T) {
+	inSynctest(t, func(t *testing.T, h *host) {
+		d := h.startPrepared(t, nil)
+		defer d.stop(t)
+		h.cluster.orderTransfer(false)
+		release := h.volumes.Block("Pause")
+		backedUp := beginCall(d.transfer)
+
+		exec := beginCall(d.runCat)
+		if len(exec) > 0 {
+			t.Error("a command doesn't wait for the end of the pause")
+		}
+
+		release()
+		if err := errors.Join(<-backedUp, <-exec); err != nil {
+			t.Error(err)
+		}
+
+		advance(guard.ThawDelay) // the guard would end the next freeze
+		if err := h.Freeze(t.Context(), "run-1", true); err != nil {
+			t.Fatal(err)
+		}
+		checkCode(t, "a command in a container that stays frozen", d.runCat(), model.CodeUnavailable)
 	})
 }
 

@@ -18,6 +18,8 @@ var (
 	ErrExists = errors.New("already exists")
 	// ErrNotRunning means that the container has no running process.
 	ErrNotRunning = errors.New("not running")
+	// ErrFrozen means that the container is frozen, so it can't start a process.
+	ErrFrozen = errors.New("frozen")
 	// ErrInUse means that a container is using the image, or a process is using the volume.
 	ErrInUse = errors.New("in use")
 	// ErrInvalid means that the archive, spec or reference is invalid, so retrying won't help.

@@ -97,20 +97,21 @@ type Disk struct {
 	cfg  DiskConfig
 	wake chan struct{}
 
-	mu     sync.Mutex
-	level  diskLevel
-	mark   int64                    // the latest result of diskMark
-	paused map[string]chan struct{} // containers frozen for a backup, by ID; closed when the pause ends
+	mu    sync.Mutex
+	level diskLevel
+	mark  int64 // the latest result of diskMark
 
 	// freezeMu is held while freezing or thawing containers, and must be locked before mu.
 	freezeMu sync.Mutex
 	// thawed holds the containers that are known not to be frozen. An earlier agent may have frozen any of the others.
 	thawed map[string]bool
+	// paused holds the containers that are frozen for a backup.
+	paused map[string]bool
 }
 
 // NewDisk returns a Disk.
 func NewDisk(cfg DiskConfig) *Disk {
-	return &Disk{cfg: cfg, wake: make(chan struct{}, 1), paused: map[string]chan struct{}{}, thawed: map[string]bool{}}
+	return &Disk{cfg: cfg, wake: make(chan struct{}, 1), paused: map[string]bool{}, thawed: map[string]bool{}}
 }
 
 // Wake tells d that the set of running containers has changed. Call it after every such change.
@@ -183,7 +184,7 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 
 		// Don't thaw a container that's already thawed, or that a backup has paused. Freezing, in contrast, is repeated
 		// every time: a while after a backup's pause, the berth-guard process thaws the container in case berthd died.
-		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) {
+		if !freeze && (d.thawed[id] || d.paused[id]) {
 			continue
 		}
 

@@ -13,14 +13,11 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()
 
-	if d.pauseOf(id) != nil {
+	if d.paused[id] {
 		return nil, fmt.Errorf("container is already paused for another backup: %w", runtime.ErrInUse)
 	}
 
-	d.mu.Lock()
-	d.paused[id] = make(chan struct{})
-	d.mu.Unlock()
-
+	d.paused[id] = true
 	if err := d.cfg.Freeze(ctx, id, true /* freeze */); err != nil {
 		d.endPause(ctx, id)
 		return nil, err
@@ -42,31 +39,5 @@ func (d *Disk) endPause(ctx context.Context, id string) {
 		thawed = err == nil // if thawing failed, Run retries it
 	}
 	d.thawed[id] = thawed
-
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	close(d.paused[id])
 	delete(d.paused, id)
-}
-
-// WaitUntilResumed waits for a container's current pause to end. It returns immediately if the container isn't paused.
-func (d *Disk) WaitUntilResumed(ctx context.Context, id string) error {
-	ended := d.pauseOf(id)
-	if ended == nil {
-		return nil
-	}
-
-	select {
-	case <-ended:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// pauseOf returns a channel that's closed when a container's pause ends, or nil if the container isn't paused.
-func (d *Disk) pauseOf(id string) <-chan struct{} {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.paused[id]
 }

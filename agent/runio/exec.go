@@ -77,6 +77,9 @@ func (s *Server) exec(
 		return 0, context.Cause(ctx)
 	case errors.Is(err, runtime.ErrNotFound), errors.Is(err, runtime.ErrNotRunning):
 		return 0, model.Errorf(model.CodeConflict, "container is no longer running").Advise("Start the instance again")
+	case errors.Is(err, runtime.ErrFrozen):
+		return 0, model.Errorf(model.CodeUnavailable, "container is frozen").
+			Advise("Check whether node %s is out of disk space", s.cfg.Node)
 	case errors.Is(err, runtime.ErrInvalid):
 		return 0, model.Errorf(model.CodeInvalid, "can't start the command in the container: %v", redacted)
 	case runtime.IsUnavailable(err):

@@ -30,6 +30,8 @@ const (
 	killTimeout = 10 * time.Second
 	// hangUpTimeout is how long a process has to exit after SIGHUP.
 	hangUpTimeout = 2 * time.Second
+	// thawInterval is how often an exec checks whether its container is still frozen.
+	thawInterval = 10 * time.Millisecond
 )
 
 // Exec implements runtime.Executor. If the process exits while a background process still holds its output open, Exec
@@ -66,27 +68,12 @@ func (r *Runtime) Exec(
 func (r *Runtime) runProcess(
 	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
 ) (int, error) {
-	id := record.ID
 	if p.Terminal && streams.Stdin == nil {
 		streams.Stdin = strings.NewReader("")
 	}
 
-	dir, err := makeExecDir(r.cfg.execDir(), id)
+	e, err := r.startWhenThawed(ctx, record, p, streams.Stdin != nil)
 	if err != nil {
-		return 0, fmt.Errorf("exec in container %s: %w", id, err)
-	}
-
-	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
-	e.pipes, err = newPipes(dir.path, p.Terminal, streams.Stdin != nil)
-	if err != nil {
-		return 0, errors.Join(fmt.Errorf("exec in container %s: create pipes: %w", id, err), dir.remove())
-	}
-
-	if err := e.start(ctx, p); err != nil {
-		if err := r.emptyRuncLog(ctx, id); err != nil {
-			r.cfg.Log.Debug("failed to check runc log size", "container", id, "error", err)
-		}
-		e.cleanUp(ctx)
 		return 0, err
 	}
 
@@ -99,6 +86,59 @@ func (r *Runtime) runProcess(
 		e.cleanUp(ctx)
 	}
 	return code, err
+}
+
+// startWhenThawed starts p, waiting up to runtime.MaxFreezeWait if the container is frozen.
+//
+// It tries first and waits afterward, because a freeze can begin right after any check. Trying again is safe, since
+// runc refuses before it has started anything. A freeze that begins later than that only delays the start.
+func (r *Runtime) startWhenThawed(
+	ctx context.Context, record containers.Container, p *specs.Process, hasInput bool,
+) (*execution, error) {
+	cgroup := r.recordedCgroupPath(record)
+	isThawed := func() bool { return !r.cgroups.HasFrozenProcesses(cgroup) }
+	deadline := time.Now().Add(runtime.MaxFreezeWait)
+
+	for {
+		e, err := r.startProcess(ctx, record, p, hasInput)
+		if !errors.Is(err, runtime.ErrFrozen) {
+			return e, err
+		}
+
+		retry.Poll(ctx, thawInterval, time.Until(deadline), isThawed)
+		if ctx.Err() != nil {
+			return nil, fmt.Errorf("exec in container %s: %w", record.ID, context.Cause(ctx))
+		}
+		if time.Now().After(deadline) {
+			return nil, err
+		}
+	}
+}
+
+// startProcess makes one attempt to start p. If it succeeds, the caller must clean up the execution.
+func (r *Runtime) startProcess(
+	ctx context.Context, record containers.Container, p *specs.Process, hasInput bool,
+) (*execution, error) {
+	id := record.ID
+	dir, err := makeExecDir(r.cfg.execDir(), id)
+	if err != nil {
+		return nil, fmt.Errorf("exec in container %s: %w", id, err)
+	}
+
+	e := &execution{r: r, dir: dir, cgroup: r.recordedCgroupPath(record)}
+	e.pipes, err = newPipes(dir.path, p.Terminal, hasInput)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("exec in container %s: create pipes: %w", id, err), dir.remove())
+	}
+
+	if err := e.start(ctx, p); err != nil {
+		if err := r.emptyRuncLog(ctx, id); err != nil {
+			r.cfg.Log.Debug("failed to check runc log size", "container", id, "error", err)
+		}
+		e.cleanUp(ctx)
+		return nil, err
+	}
+	return e, nil
 }
 
 // getRunning returns a container's record. It returns runtime.ErrNotRunning if the container's process isn't running.
@@ -153,8 +193,8 @@ func (e *execution) start(ctx context.Context, process *specs.Process) error {
 	return nil
 }
 
-// explainError works out why an exec failed: the container has exited, the command can't be executed, or the host has a
-// problem.
+// explainError works out why an exec failed: the container has exited or is frozen, the command can't be executed, or
+// the host has a problem.
 func (e *execution) explainError(ctx context.Context, err error) error {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 	defer cancel()
@@ -163,8 +203,17 @@ func (e *execution) explainError(ctx context.Context, err error) error {
 	if errors.Is(stateErr, runtime.ErrNotFound) || errors.Is(stateErr, runtime.ErrNotRunning) {
 		return stateErr
 	}
+
+	// containerd takes a moment to notice an exit.
+	if len(e.r.cgroups.Processes(e.cgroup)) == 0 {
+		return fmt.Errorf("exec in container %s: %w", e.dir.container, runtime.ErrNotRunning)
+	}
+
 	if reason, ok := parseCommandError(err); ok {
 		return fmt.Errorf("%w: can't run command: %s", runtime.ErrInvalid, reason)
+	}
+	if connection.IsFrozen(err) {
+		return fmt.Errorf("exec in container %s: %w", e.dir.container, runtime.ErrFrozen)
 	}
 	return e.r.client.WrapError(err, "exec in container %s", e.dir.container)
 }

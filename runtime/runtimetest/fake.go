@@ -46,9 +46,9 @@ const exitKilled = 128 + int(unix.SIGKILL)
 type container struct {
 	runtime.Container
 	args     []string
-	log      string // the path of the log file, or empty if there is none
-	stuck    bool   // whether the container is impossible to kill (see Stick)
-	frozen   bool
+	log      string        // the path of the log file, or empty if there is none
+	stuck    bool          // whether the container is impossible to kill (see Stick)
+	thawed   chan struct{} // nil unless the container is frozen; closed when the freeze ends
 	pressure runtime.ResourcePressure
 	load     cpuLoad
 	written  int64         // the number of bytes that Usage reports as written

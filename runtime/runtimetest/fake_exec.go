@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"berth/model/process"
 	"berth/runtime"
@@ -44,6 +45,10 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 		return 0, err
 	}
 
+	if err := f.waitUntilThawed(ctx, id); err != nil {
+		return 0, fmt.Errorf("exec in container %s: %w", id, err)
+	}
+
 	program, ended, err := f.program(id, spec)
 	if err != nil {
 		return 0, fmt.Errorf("exec in container %s: %w", id, err)
@@ -68,6 +73,30 @@ func (f *Fake) Exec(ctx context.Context, id string, spec process.ExecSpec, strea
 		return exitKilled, nil
 	case <-ctx.Done():
 		return 0, fmt.Errorf("exec in container %s: %w", id, context.Cause(ctx))
+	}
+}
+
+// waitUntilThawed waits until a frozen container is thawed or exits.
+func (f *Fake) waitUntilThawed(ctx context.Context, id string) error {
+	f.mu.Lock()
+	c := f.containers[id]
+	if c == nil || c.thawed == nil {
+		f.mu.Unlock()
+		return nil
+	}
+	thawed := c.thawed
+	ended := c.ended
+	f.mu.Unlock()
+
+	select {
+	case <-thawed:
+		return nil
+	case <-ended:
+		return runtime.ErrNotRunning
+	case <-time.After(runtime.MaxFreezeWait):
+		return runtime.ErrFrozen
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 

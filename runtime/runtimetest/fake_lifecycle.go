@@ -192,7 +192,7 @@ func (f *Fake) Kill(ctx context.Context, id string) error {
 	return fmt.Errorf("container %s is still running after SIGKILL: %w", id, context.Cause(ctx))
 }
 
-// Freeze implements runtime.Runtime. It only sets the flag that IsFrozen reports.
+// Freeze implements runtime.Runtime. It holds back new commands, but those that have started keep running.
 func (f *Fake) Freeze(ctx context.Context, id string, frozen bool) error {
 	if err := f.enter(ctx, "Freeze"); err != nil {
 		return err
@@ -200,8 +200,18 @@ func (f *Fake) Freeze(ctx context.Context, id string, frozen bool) error {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if c := f.containers[id]; c != nil {
-		c.frozen = frozen
+
+	c := f.containers[id]
+	if c == nil {
+		return nil
+	}
+
+	if frozen && c.thawed == nil {
+		c.thawed = make(chan struct{})
+	}
+	if !frozen && c.thawed != nil {
+		close(c.thawed)
+		c.thawed = nil
 	}
 	return nil
 }
@@ -210,7 +220,7 @@ func (f *Fake) Freeze(ctx context.Context, id string, frozen bool) error {
 func (f *Fake) IsFrozen(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.mustHave(id).frozen
+	return f.mustHave(id).thawed != nil
 }
 
 // Usage implements runtime.Runtime. A running container uses 64 MiB of memory, and half a core unless

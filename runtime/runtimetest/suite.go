@@ -85,6 +85,10 @@ func Suite(t *testing.T, host Host) {
 		{"exec gives up", (*suite).execGivesUp},
 		{"exec refused", (*suite).execRefused},
 		{"exec in a killed container", (*suite).execKilled},
+		{"exec in a frozen one", (*suite).execFrozen},
+		{"exec between freezes", (*suite).execBetweenFreezes},
+		{"exec in a frozen one that is killed", (*suite).execFrozenAndKilled},
+		{"signal to a frozen one", (*suite).signalFrozen},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			leavesNothing(t, host.Leftovers)

@@ -209,6 +209,24 @@ func (c FS) Freeze(path string, frozen bool) error {
 	return writeExisting(c.file("freezer", path, "freezer.state"), state)
 }
 
+// HasFrozenProcesses reports whether the cgroup has processes, and they're frozen or about to be.
+func (c FS) HasFrozenProcesses(path string) bool {
+	name := "freezer.state"
+	thawed := "THAWED"
+	if c.Unified {
+		name = "cgroup.freeze"
+		thawed = "0"
+	}
+
+	state, err := os.ReadFile(c.file("freezer", path, name))
+	if err != nil || strings.TrimSpace(string(state)) == thawed {
+		return false
+	}
+
+	// With cgroup v2, a cgroup stays frozen after its processes have been killed.
+	return len(c.Processes(path)) > 0
+}
+
 // writeExisting replaces a file's contents. Unlike os.WriteFile, it fails if the file doesn't exist.
 func writeExisting(name, content string) error {
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0) // #nosec G304 -- a file of a cgroup

@@ -85,6 +85,12 @@ func (c *Client) WrapError(err error, format string, args ...any) error {
 // IsNotFound reports whether err means that an object doesn't exist in containerd.
 func IsNotFound(err error) bool { return errdefs.IsNotFound(Native(err)) }
 
+// IsFrozen reports whether runc refused to start a process because its container is frozen. containerd only passes on
+// the text of runc's errors.
+func IsFrozen(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "exec failed: cannot exec in a paused container")
+}
+
 // IgnoreNotFound returns nil if err satisfies IsNotFound, and err otherwise.
 func IgnoreNotFound(err error) error {
 	if IsNotFound(err) {
