@@ -122,6 +122,9 @@ type containerInit struct {
 	// pauser pauses the processes that plan asks for.
 	pauser pauser
 
+	// termWatcher watches the processes that plan expects somebody else to signal.
+	termWatcher termWatcher
+
 	// killAt is when init stops waiting for the processes that the command left behind. It's zero after SIGTERM,
 	// because then berth's node agent decides when to kill the container.
 	killAt time.Time
@@ -129,7 +132,7 @@ type containerInit struct {
 
 // run handles signals until the container can exit, and returns its exit code.
 func (c *containerInit) run(signals <-chan os.Signal) int {
-	goruntime.LockOSThread() // for c.pauser
+	goruntime.LockOSThread() // for c.pauser and c.termWatcher
 	defer goruntime.UnlockOSThread()
 
 	var ticks <-chan time.Time // nil until the container starts stopping
@@ -156,7 +159,7 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 func (c *containerInit) handle(s unix.Signal) {
 	switch s {
 	case unix.SIGCHLD:
-		reap(c.recordExit)
+		reap(c.recordExit, c.recordStop)
 	case unix.SIGURG, unix.SIGPIPE:
 		// Don't forward these. The Go runtime sends SIGURG to its own process, and the kernel sends SIGPIPE when
 		// nobody is reading init's output.
@@ -194,6 +197,13 @@ func (c *containerInit) recordExit(pid int, status unix.WaitStatus) {
 	}
 }
 
+// recordStop handles a stop of a process that init is tracing.
+func (c *containerInit) recordStop(pid int, status unix.WaitStatus) {
+	if gotTerm := c.termWatcher.resume(pid, status); gotTerm {
+		delete(c.plan.awaitingTerm, pid)
+	}
+}
+
 // mustStop reports whether all processes must stop, because init received SIGTERM or the command exited.
 func (c *containerInit) mustStop() bool { return c.plan != nil || c.status != nil }
 
@@ -207,7 +217,7 @@ func (c *containerInit) stopProcesses() (done bool) {
 	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.Zombie })
 	if len(live) == 0 {
 		// A zombie may still have threads that are exiting, so wait until it can be reaped.
-		hasChildren := reap(c.recordExit)
+		hasChildren := reap(c.recordExit, c.recordStop)
 		return !hasChildren
 	}
 
@@ -216,8 +226,13 @@ func (c *containerInit) stopProcesses() (done bool) {
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
 
-	// A launcher is paused before its ranks can exit, and has its own signal waiting when it resumes.
+	// If a launcher is missing from live, the plan must know about the signals that it forwarded before it exited.
+	reap(c.recordExit, c.recordStop)
 	signals := c.plan.next(live, time.Now())
+
+	// Ranks are watched before their launcher can signal them. A launcher is paused before its ranks can exit, and has
+	// its own signal waiting when it resumes.
+	c.termWatcher.watch(c.plan.awaitingTerm)
 	c.pauser.pause(c.plan.paused)
 	for _, due := range signals {
 		_ = unix.Kill(due.pid, due.signal) // fails if the process just exited
@@ -271,9 +286,10 @@ func spawn(args []string) (pid, code int) {
 	return 0, diagnose.ExitCannotRun
 }
 
-// reap collects every child that has exited, and calls record for each. It loops because one SIGCHLD can stand for
-// several exits. It reports whether any children are still running.
-func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
+// reap collects every child that has exited, and calls exited for each. It calls stopped for each traced process that
+// has stopped. It loops because one SIGCHLD can stand for several events. It reports whether any children are still
+// running.
+func reap(exited, stopped func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 	for {
 		var status unix.WaitStatus
 		pid, err := unix.Wait4(-1, &status, unix.WNOHANG, nil)
@@ -286,8 +302,11 @@ func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 		if pid == 0 {
 			return true
 		}
-		if !status.Stopped() { // wait4 also reports the processes that pauser stops
-			record(pid, status)
+
+		if status.Stopped() {
+			stopped(pid, status)
+		} else {
+			exited(pid, status)
 		}
 	}
 }

@@ -12,8 +12,19 @@ func TestStopLightning(t *testing.T) {
 		processes := []process{program(1), withLocalRank("1", program(10)), withLocalRank("1", program(11))}
 		checkStop(t, processes, []stopStep{
 			{want: "10 TERM"},
-			{exited: []int{10}, want: ""},
+			{gotTerm: []int{11}, exited: []int{10}, want: ""},
 			{exited: []int{11}, want: "12 TERM"}, // a data loader's worker that was left behind
+		})
+	})
+
+	t.Run("Fabric's rank 0 exits without forwarding the signal", func(t *testing.T) {
+		processes := []process{program(1), withLocalRank("1", program(10)), withLocalRank("1", program(11))}
+		checkStop(t, processes, []stopStep{
+			{want: "10 TERM"},
+			{want: ""},
+			{exited: []int{10}, want: "11 TERM"},
+			{want: ""},
+			{exited: []int{11}, want: "12 TERM"},
 		})
 	})
 

@@ -16,7 +16,8 @@ func Pause(note string) int {
 	fmt.Println("berth:", note)
 
 	for <-signals == unix.SIGCHLD {
-		reap(func(int, unix.WaitStatus) {})
+		ignore := func(int, unix.WaitStatus) {}
+		reap(ignore, ignore)
 	}
 	return 0
 }

@@ -64,7 +64,8 @@ func TestPauserStopsOnlyTheMainThread(t *testing.T) {
 	ask()
 
 	// The stop isn't an exit.
-	reap(func(pid int, status unix.WaitStatus) { t.Errorf("process %d exited with %#x", pid, status) })
+	exited := func(pid int, status unix.WaitStatus) { t.Errorf("process %d exited with %#x", pid, status) }
+	reap(exited, func(int, unix.WaitStatus) {})
 
 	p.resumeAllBut(startTimes{pid: 0})
 	waitForStatus(t, pid, "tracing stop")

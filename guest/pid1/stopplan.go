@@ -32,6 +32,7 @@ type stopPlan struct {
 	foregroundJobs startTimes      // foreground jobs of the shells in signaled
 	terminated     startTimes      // processes that were sent SIGTERM in step 2 or 3
 	paused         startTimes      // torchrun processes that init must keep paused, because their ranks are saving
+	awaitingTerm   startTimes      // ranks in signaled that init must watch, because their SIGTERM has yet to arrive
 
 	// programsEnded is when step 1 finished, or zero until then.
 	programsEnded time.Time
@@ -66,6 +67,7 @@ func newStopPlan() *stopPlan {
 		foregroundJobs: startTimes{},
 		terminated:     startTimes{},
 		paused:         startTimes{},
+		awaitingTerm:   startTimes{},
 	}
 }
 
@@ -83,6 +85,7 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 
 	// Step 1, which lasts while programs other than shells are still saving their work.
 	r.signalTrees(roots)
+	r.signalAbandonedRanks(live)
 	r.resumeTorchrun(live)
 	nonShellsRunning, shellsRunning := s.signaledRunning(live)
 	if nonShellsRunning {

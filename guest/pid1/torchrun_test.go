@@ -27,8 +27,9 @@ func plainShell(parent int) process {
 
 // stopStep is one round of a stop.
 type stopStep struct {
-	exited []int  // the PIDs that have exited since the previous round
-	want   string // the signals to send, followed by the processes to keep paused
+	exited  []int  // the PIDs that have exited since the previous round
+	gotTerm []int  // the PIDs that init has seen receive SIGTERM since the previous round
+	want    string // the signals to send, followed by the processes to keep paused
 }
 
 // checkStop stops processes, whose PIDs count up from 10, and checks each round.
@@ -41,6 +42,9 @@ func checkStop(t *testing.T, processes []process, steps []stopStep) {
 	plan := newStopPlan()
 	for round, step := range steps {
 		processes = slices.DeleteFunc(processes, func(p process) bool { return slices.Contains(step.exited, p.pid) })
+		for _, pid := range step.gotTerm {
+			delete(plan.awaitingTerm, pid)
+		}
 
 		var got []string
 		for _, due := range plan.next(processes, time.Unix(1e9, 0)) {

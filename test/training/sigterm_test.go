@@ -20,6 +20,7 @@ func testSaveOnSIGTERM(l *lab) {
 		{"accelerate", "-- accelerate launch train.py", withAccelerate, []string{""}, 2},
 		{"accelerate-alone", "-- accelerate launch train.py", l.torchFlags, []string{""}, 1},
 		{"lightning", "-- python train_lightning.py", l.torchFlags, []string{""}, 2},
+		{"fabric", "-- python train_fabric.py", l.torchFlags, []string{""}, 2},
 	} {
 		l.within(launch.job, func(l *lab) {
 			job := "save-" + launch.job
