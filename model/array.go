@@ -80,8 +80,10 @@ type Array struct {
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 
-	// Price is filled in by the API.
-	Price *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"estimated cost; omitted in lists and when the tasks are free"`
+	// The API fills in the remaining fields.
+	Preempted   int         `json:"preempted,omitempty" cbor:"-" doc:"number of tasks that are back in the queue because their previous runs had to make way for other work"`
+	StartedOver int         `json:"started_over,omitempty" cbor:"-" doc:"number of tasks that started their training over in the latest attempt that ran; returned only when getting the array itself"`
+	Price       *ArrayPrice `json:"price,omitempty" cbor:"-" doc:"estimated cost; omitted in lists and when the tasks are free"`
 }
 
 // TaskCounts counts the tasks of an array.

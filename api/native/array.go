@@ -36,7 +36,8 @@ func addJobFields(v *api.View, inst *model.Instance) {
 }
 
 // addArrayProgress adds a summary of an array's tasks to inst: their cost, the most urgent warning, whether any of them
-// borrow GPUs from another workspace, and why the next task is waiting. It does nothing if inst isn't an array.
+// borrow GPUs from another workspace, how many were preempted, and why the next task is waiting. It does nothing if
+// inst isn't an array.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
@@ -44,9 +45,15 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 
 	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
 	var earliest []model.Warning // the most urgent warning of any task, as a slice of at most one
+	preempted := taskSet{}
 	for _, task := range state.StoredContainers(v, inst) {
+		run := v.Run(task.Run)
 		addUnchargedCost(v, inst, task.Run)
-		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(task.Run))
+		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, run)
+		if isPreempted(v, run) {
+			preempted.add(task.ID)
+		}
+
 		for _, w := range instanceWarnings(v, task) {
 			if len(earliest) == 0 || w.EndsAt.Before(earliest[0].EndsAt) {
 				w.Text = w.Prefix("job %s: ", task.Name)
@@ -55,6 +62,10 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 		}
 	}
 	inst.Warnings = slices.Concat(earliest, inst.Warnings)
+
+	array := *inst.JobArray // the original belongs to the state
+	array.Preempted = len(preempted)
+	inst.JobArray = &array
 
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 
@@ -69,6 +80,42 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 			inst.Reason = next.Reason
 		}
 	}
+}
+
+// taskSet is a set of an array's tasks, keyed by number.
+type taskSet map[int]bool
+
+// add adds a task, given its ID or the ID of one of its ranks.
+func (s taskSet) add(id string) {
+	_, number, _ := model.SplitTaskRef(id)
+	s[number] = true
+}
+
+// addStartOvers counts the tasks that have started their training over, if inst is an array. It reads all of the
+// array's runs, so it's too slow for lists. inst must be a copy, not a row from the state.
+func addStartOvers(v *api.View, inst *model.Instance) {
+	if inst.JobArray == nil {
+		return
+	}
+
+	latest := map[string]*model.Run{} // the latest run that had a process, keyed by the ID of its task or rank
+	for run := range v.InstanceRuns(inst.ID) {
+		other := latest[run.Instance]
+		if !run.Times.Running.IsZero() && (other == nil || run.Attempt > other.Attempt) {
+			latest[run.Instance] = run
+		}
+	}
+
+	startedOver := taskSet{}
+	for id, run := range latest {
+		if run.StartedOverAfter != "" {
+			startedOver.add(id)
+		}
+	}
+
+	array := *inst.JobArray
+	array.StartedOver = len(startedOver)
+	inst.JobArray = &array
 }
 
 // nextTask returns an array's first queued task. It returns nil if no task is queued or the instance isn't an array.

@@ -117,7 +117,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	inst.LatestRun = run.Summary()
 	inst.InTheWay = state.InTheWayMessage(v.View, run, v.CanSee)
 	inst.Borrowed = state.IsBorrowed(v.View, run)
-	inst.Preempted = run.Phase == model.PhasePending && state.ReplacesPreemptedRun(v.View, run)
+	inst.Preempted = isPreempted(v, run)
 	if node := v.Node(run.Node); node != nil {
 		inst.LatestRun.NodeName = node.Name
 	}
@@ -126,6 +126,11 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 		inst.Cost += meter.Cost
 		addUnchargedCost(v, inst, run.ID)
 	}
+}
+
+// isPreempted reports whether run is waiting in the queue because the run before it had to make way for other work.
+func isPreempted(v *api.View, run *model.Run) bool {
+	return run.Phase == model.PhasePending && state.ReplacesPreemptedRun(v.View, run)
 }
 
 // addUnchargedCost adds a run's cost since its last charge, and its current rate, to an instance's or array's totals.

@@ -156,6 +156,10 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 // array's status, the reason for that status comes first.
 func arrayReasonText(i *model.Instance) string {
 	counts := i.JobArray.Counts.String()
+	if preempted := i.JobArray.Preempted; preempted > 0 {
+		counts += fmt.Sprintf(" (%d preempted)", preempted) // they're among the pending tasks, which come last
+	}
+
 	switch i.Reason {
 	case "running", model.ReasonWaitingForPlacement, model.ReasonExited, model.ReasonStopRequested,
 		model.ReasonTasksFailed:

@@ -163,8 +163,26 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	return nil
 }
 
-// startOverSections says if the latest attempt that ran has started the job's training over.
-func (r *instanceReport) startOverSections() []output.Section {
+// startOverSections says if the latest attempt that ran has started the job's training over. For an array, it
+// says in how many tasks that has happened.
+func (r *instanceReport) startOverSections(n *cli.NameResolver) []output.Section {
+	warning := r.startOverText()
+	if array := r.JobArray; array != nil && array.StartedOver > 0 {
+		warning = n.About(r.Instance, fmt.Sprintf("training started over in %s (for details: berth job metrics %s)",
+			words.Count(array.StartedOver, "task"), r.Name))
+	}
+	if warning == "" {
+		return nil
+	}
+
+	return []output.Section{
+		{Label: "Warning", Text: warning},
+		{Label: "Hint", Text: model.ResumeAdvice},
+	}
+}
+
+// startOverText describes how the latest attempt that ran has started over, or returns "" if it hasn't.
+func (r *instanceReport) startOverText() string {
 	latest := 0
 	for i := range r.Runs {
 		if run := &r.Runs[i]; !run.Times.Running.IsZero() {
@@ -174,13 +192,10 @@ func (r *instanceReport) startOverSections() []output.Section {
 
 	for i := range r.Runs { // a gang has several runs per attempt
 		if run := &r.Runs[i]; run.Attempt == latest && run.StartedOverAfter != "" {
-			return []output.Section{
-				{Label: "Warning", Text: model.DescribeStartOver(run.StartedOverAfter)},
-				{Label: "Hint", Text: model.ResumeAdvice},
-			}
+			return model.DescribeStartOver(run.StartedOverAfter)
 		}
 	}
-	return nil
+	return ""
 }
 
 // explanationSections says why a run is pending or idle, and which network a gang uses.

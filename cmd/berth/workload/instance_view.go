@@ -252,7 +252,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 	return slices.Concat(
 		state,
 		warnings,
-		r.startOverSections(),
+		r.startOverSections(n),
 		r.explanationSections(n),
 		r.endpointSections(n),
 		arraySections(n, i),

@@ -34,12 +34,12 @@ func TestStartOverAdviceIsGivenOnce(t *testing.T) {
 func TestStartOverIsShownUntilTheNextAttemptRuns(t *testing.T) {
 	ran := model.RunTimes{Running: time.Unix(1, 0)}
 	r := &instanceReport{Runs: []model.Run{{Attempt: 2, Times: ran, StartedOverAfter: "step 700"}, {Attempt: 3}}}
-	if got := r.startOverSections(); len(got) == 0 || got[0].Text != "training started over after step 700" {
+	if got := r.startOverText(); got != "training started over after step 700" {
 		t.Errorf("while the job waits: %+v", got)
 	}
 
 	r.Runs[1].Times = ran
-	if got := r.startOverSections(); len(got) > 0 {
+	if got := r.startOverText(); got != "" {
 		t.Errorf("in the next attempt: %+v", got)
 	}
 }

@@ -123,6 +123,16 @@ func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) 
 	}
 }
 
+// ReportStartOver waits until a job has a run on the node, and reports that the run has started its training over. after
+// says how far the training had come.
+func (c *cluster) ReportStartOver(ctx context.Context, name, after string) error {
+	run, err := c.liveRun(ctx, name)
+	if err != nil {
+		return err
+	}
+	return c.report(model.Report{StartOvers: []model.RunStartOver{{Run: run.ID, Epoch: run.Epoch, After: after}}})
+}
+
 // ReportLifetime waits until an instance has a run on the node, and reports that the run has been running for ms
 // milliseconds. unused says how much of that time its GPUs did no work. If a GPU was broken for some of the time, the
 // run's first GPU is also reported as lost.
