@@ -2,18 +2,24 @@ package jobmetrics
 
 import "bytes"
 
+// heldOutWords are the words that mark a metric as measured on data that wasn't trained on.
+var heldOutWords = [][]byte{[]byte("val"), []byte("valid"), []byte("validation"), []byte("eval"), []byte("test")}
+
 // keyWords are the words that make a metric likely to be the one that runs are compared by.
-var keyWords = [][]byte{
-	[]byte("val"), []byte("valid"), []byte("validation"), []byte("eval"), []byte("test"), []byte("loss"),
-}
+var keyWords = append([][]byte{[]byte("loss")}, heldOutWords...)
 
 // IsKey reports whether a metric's name has a word such as val, test or loss. It has to be a whole word, because the
 // layers of a transformer have names like "attention.value".
-func IsKey(name []byte) bool {
+func IsKey(name []byte) bool { return hasWord(name, keyWords) }
+
+// IsHeldOut reports whether a metric's name has a word such as val or test.
+func IsHeldOut(name []byte) bool { return hasWord(name, heldOutWords) }
+
+func hasWord(name []byte, words [][]byte) bool {
 	notLetter := func(r rune) bool { return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') }
 	for word := range bytes.FieldsFuncSeq(name, notLetter) {
-		for _, keyWord := range keyWords {
-			if len(word) == len(keyWord) && bytes.EqualFold(word, keyWord) {
+		for _, wanted := range words {
+			if len(word) == len(wanted) && bytes.EqualFold(word, wanted) {
 				return true
 			}
 		}

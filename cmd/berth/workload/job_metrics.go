@@ -230,18 +230,21 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 	}
 }
 
-// narrowNames returns the metrics that a narrow table shows. Frameworks log their losses after much else, so the key
-// metrics go first.
+// narrowNames returns the metrics that a narrow table shows. Frameworks log their losses after much else, and
+// their evaluations last of all, so it picks evaluations first, then losses, and then the rest.
 func narrowNames(names []string) []string {
-	var key, others []string
+	var heldOut, losses, others []string
 	for _, name := range names {
-		if jobmetrics.IsKey([]byte(name)) {
-			key = append(key, name)
-		} else {
+		switch {
+		case jobmetrics.IsHeldOut([]byte(name)):
+			heldOut = append(heldOut, name)
+		case jobmetrics.IsKey([]byte(name)):
+			losses = append(losses, name)
+		default:
 			others = append(others, name)
 		}
 	}
-	return slices.Concat(key, others)[:min(len(names), narrowMetrics)]
+	return slices.Concat(heldOut, losses, others)[:min(len(names), narrowMetrics)]
 }
 
 // columns returns a column for each metric.

@@ -17,6 +17,14 @@ func TestNarrowTableShowsLosses(t *testing.T) {
 	}
 }
 
+// Reinforcement learning logs many losses before its first evaluation.
+func TestNarrowTableShowsEvaluationsFirst(t *testing.T) {
+	names := strings.Fields("fps a_loss b_loss c_loss d_loss e_loss f_loss eval/mean_reward")
+	if got := strings.Join(narrowNames(names), " "); got != "eval/mean_reward a_loss b_loss c_loss d_loss e_loss" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestStartOverAdviceIsGivenOnce(t *testing.T) {
 	notes := metricsNotes([]jobmetrics.Report{
 		{Instance: "0", Name: "grid_0", StartedOverAfter: "step 700"},
