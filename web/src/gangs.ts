@@ -14,6 +14,16 @@ export const isPart = ({ array, group }: Instance) => !!(array ?? group);
 
 export const ranksOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
 
+/**
+ * Returns the rank whose logs and files stand for a gang. That's the one that explains the gang's status, such as the
+ * rank that failed. After a success there's nothing to explain, and it's rank 0 that logs and saves.
+ */
+export function shownRankOf(gang: Instance) {
+  const ranks = ranksOf(gang);
+  if (gang.latest_run?.phase === "succeeded") return ranks[0];
+  return ranks.find(({ latest_run }) => latest_run?.id === gang.run) ?? ranks[0];
+}
+
 /** Returns the latest run (execution) of an instance. For a gang, it returns the latest run of each rank. */
 export function latestRuns(instance: Instance) {
   const jobs = instance.gang_jobs ?? [instance];

@@ -1,7 +1,7 @@
 // Checks what the lists say about GPUs with problems.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { brokenGpus, gpuCause, gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "./gpus";
+import { brokenGpus, gpuCause, gpuLocation, gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "./gpus";
 import type { Device } from "./model";
 
 const gpu = (uuid: string, more: Partial<Device>) => ({ uuid, index: 0, health: "healthy", state: "free", ...more }) as Device;
@@ -53,4 +53,9 @@ test("a desktop is shown, but not as a warning", () => {
   const device = gpu("desktop", { tolerated: ["Xorg", "firefox"] });
   assert.equal(gpuTolerated(device), "also used by host processes: Xorg, firefox");
   assert.deepEqual(gpuRemarks(device), []);
+});
+
+test("a run's location reads well after its node is removed", () => {
+  assert.equal(gpuLocation([0, 1], "gpu-1"), "GPU 0, 1 on gpu-1");
+  assert.equal(gpuLocation([2], undefined), "GPU 2 on removed node");
 });

@@ -126,6 +126,11 @@ export function gpuIndex(device: Device, devices: Device[]): string {
   return parent ? `${parent.index}:${device.index}` : String(device.index);
 }
 
+/** Says where a run is or was, such as "GPU 0, 1 on gpu-1". A node has no name once it's removed from the cluster. */
+export function gpuLocation(indexes: (string | number)[] | undefined, nodeName = "removed node"): string {
+  return indexes ? `GPU ${indexes.join(", ")} on ${nodeName}` : nodeName;
+}
+
 /** Returns the GPUs sorted by index, with MIG slices after their parent GPU. */
 export function sortGpus(devices: Device[]): Device[] {
   const indexes = new Map(devices.map((device) => [device, gpuIndex(device, devices)]));

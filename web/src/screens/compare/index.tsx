@@ -18,7 +18,7 @@ import { colorOf, isMe } from "../../people";
 import { instanceHref, query, setQuery } from "../../router";
 import { Chart } from "../job/chart";
 import { readMetrics } from "../job/data";
-import { formatMetric, hasDiverged, isProgress, type Report, titleOf } from "../job/metrics";
+import { formatMetric, hasDiverged, isProgress, type Report, titleOf, withoutSilentRanks } from "../job/metrics";
 import { scaleOf } from "../job/scale";
 import { chosenMetric } from "../sweep/data";
 import { namesOf } from "../sweep/runs";
@@ -51,7 +51,9 @@ async function readRows(chosen: string): Promise<Row[]> {
 
     const reports = await readMetrics(job.id, curves);
     if (reports.length === 0) return [{ chosen, job, report: { problem: "not started yet" } }];
-    return reports.map((report) => ({ chosen, job, report }));
+
+    const shown = job.job_array ? reports : withoutSilentRanks(reports);
+    return shown.map((report) => ({ chosen, job, report }));
   } catch (error) {
     if (!(error instanceof ApiError) || error.code === "unreachable") throw error;
     return [{ chosen, job, report: { problem: error.message } }];
@@ -64,7 +66,7 @@ const metricOf = ({ report }: Row, name: string) => report.metrics?.find((metric
 function nameOf({ job, report }: Row): string {
   if (!job) return "Unknown job";
 
-  const name = job.job_array ? (report.name ?? job.name) : job.name;
+  const name = job.job_array || job.gang_jobs ? (report.name ?? job.name) : job.name;
   return isMe(job.owner) ? name : `${job.owner}/${name}`;
 }
 

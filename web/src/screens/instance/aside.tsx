@@ -22,6 +22,7 @@ import {
   span,
   when,
 } from "../../format";
+import { gpuLocation } from "../../gpus";
 import { now, useResource } from "../../live";
 import { findWorkspace, canChange, canVisit, openWorkspaces } from "../../me";
 import type { Instance, MetricsHistory } from "../../model";
@@ -286,13 +287,10 @@ function GpusAndNode({ instance, details: { lanes } }: AsideProps) {
   const minimumMemory = !node && gpu_memory_mib ? ` with at least ${size(gpu_memory_mib)}` : "";
   const separator = node ? ", " : "";
 
-  const nodeName = node_name ?? "removed node";
-  const location = lanes ? `GPU ${lanes.gpus.join(", ")} on ${node_name}` : nodeName;
-
   return (
     <>
       {gpu_count > 0 && `${amount}${minimumMemory}${separator}`}
-      {node && <a href={href(`nodes/${node}`)}>{location}</a>}
+      {node && <a href={href(`nodes/${node}`)}>{gpuLocation(lanes?.gpus, node_name)}</a>}
     </>
   );
 }

@@ -6,7 +6,7 @@ import { Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { lookOf } from "../../components/status";
 import { readInstance } from "../../data";
-import { gangId, ranksOf } from "../../gangs";
+import { gangId, shownRankOf } from "../../gangs";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";
 import { instanceHref } from "../../router";
@@ -16,9 +16,7 @@ import { instanceHref } from "../../router";
  * normally the instance itself. For a whole gang, it's the rank that failed, or the first rank if none did.
  */
 export function useShownContainer(instance: Instance): Instance | undefined {
-  const ranks = ranksOf(instance);
-  const shownRank = ranks.find(({ latest_run }) => latest_run?.id === instance.run) ?? ranks[0];
-  const id = shownRank?.id;
+  const id = shownRankOf(instance)?.id;
 
   const read = async () => (id ? readInstance(id) : undefined);
   const job = useResource(read, [id], { changedBy: (event) => !!id && event.instance === id });

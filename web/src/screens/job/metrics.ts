@@ -5,6 +5,12 @@ export type Report = components["schemas"]["MetricsReport"];
 export type Metric = components["schemas"]["Metric"];
 export type MetricCurve = components["schemas"]["MetricsCurve"];
 
+/** Leaves out the ranks of a gang that have nothing to report, since usually only rank 0 logs. One always remains. */
+export function withoutSilentRanks(reports: Report[]): Report[] {
+  const reporting = reports.filter(({ metrics, problem }) => metrics?.length || problem);
+  return reporting.length ? reporting : reports.slice(0, 1);
+}
+
 /** Formats a metric's name for display, so that "val_loss" becomes "val loss". */
 export const titleOf = (name: string) => name.replaceAll("_", " ");
 

@@ -91,9 +91,10 @@ function scaleBetween(low: number, high: number, isLogarithmic: boolean): Scale 
   return { low, high, isLogarithmic, place };
 }
 
-/** Widens a scale to include the values of one more curve. */
-export function widenScale(scale: Scale, values: (number | null)[]): Scale {
-  return scaleOf([[scale.low, scale.high, ...values]]);
+/** Returns a scale for a sweep's curves. It fits the whole of the best curve, even if that leaves the others far behind. */
+export function sweepScaleOf(curves: (number | null)[][], best: (number | null)[] = []): Scale {
+  const { low, high } = scaleOf(curves);
+  return scaleOf([[low, high, ...best]]);
 }
 
 /** Returns about `count` round numbers from low to high. */

@@ -6,7 +6,7 @@ import { LiveAmount } from "../../components/amount";
 import { money, span } from "../../format";
 import { pathOf } from "../job/chart";
 import { formatMetric, hasDiverged, importanceOf, titleOf } from "../job/metrics";
-import { scaleOf } from "../job/scale";
+import { sweepScaleOf } from "../job/scale";
 import type { SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
@@ -161,7 +161,8 @@ const maxCurvesForScale = 500;
 function sparklineRenderer({ runs, best }: SweepView) {
   const { width, height, padding } = sparkline;
   const curves = runs.flatMap(({ curve }) => curve ?? []);
-  const scale = scaleOf(curves.slice(0, maxCurvesForScale).map(({ values }) => values));
+  const scaled = curves.slice(0, maxCurvesForScale).map(({ values }) => values);
+  const scale = sweepScaleOf(scaled, best?.curve?.values);
 
   let firstStep = Infinity;
   let lastStep = -Infinity;

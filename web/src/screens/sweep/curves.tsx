@@ -7,7 +7,7 @@ import { color } from "../../people";
 import { navigate, setQuery } from "../../router";
 import { Chart, type Line } from "../job/chart";
 import { formatMetric, hasDiverged, titleOf } from "../job/metrics";
-import { widenScale, scaleOf } from "../job/scale";
+import { sweepScaleOf } from "../job/scale";
 import { byMerit, type SweepRun } from "./runs";
 import { describe, type SweepView } from "./view";
 
@@ -53,8 +53,8 @@ export function Curves({ view }: { view: SweepView }) {
     // Failed and diverged runs only affect the scale if there are no others.
     const good = shown.filter((run) => !hasFailed(run));
     const scaled = good.length ? good : shown;
-    const scale = scaleOf(scaled.map((run) => curveOf(run)!.values));
-    return { shown, total: bestFirst.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
+    const curves = scaled.map((run) => curveOf(run)!.values);
+    return { shown, total: bestFirst.length, scale: sweepScaleOf(curves, curveOf(best)?.values) };
   }, [runs]);
 
   const highlighted = runs.find(({ id }) => id === pointed.value); // the run that's hovered or focused

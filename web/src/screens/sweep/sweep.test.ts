@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Instance } from "../../model";
 import { commandOf, joinValues, lineOf, splitValues } from "../job/command";
-import { byImportance, formatNumber, isLowerBetter, isProgress, type Report } from "../job/metrics";
-import { scaleOf } from "../job/scale";
+import { byImportance, formatNumber, isLowerBetter, isProgress, type Report, withoutSilentRanks } from "../job/metrics";
+import { scaleOf, sweepScaleOf } from "../job/scale";
 import { layoutOf } from "./layout";
 import { bestOf, forecastOf, runsOf, titleOfBest, type SweepRun } from "./runs";
 
@@ -44,6 +44,11 @@ test("a failed task isn't the best, and a task that diverges doesn't flatten the
     ]).high,
     4,
   );
+});
+
+test("a task that's far better than the others isn't cut off", () => {
+  const best = [109, 500];
+  assert.equal(sweepScaleOf([best, [46, 21], [41, 55]], best).high, 500);
 });
 
 test("each framework's held-out loss decides, and its speed never does", () => {
@@ -108,4 +113,10 @@ test("an edited command keeps its meaning", () => {
 test("no task is called the best while the metrics of another task are missing", () => {
   assert.equal(titleOfBest([{}, {}], false), "Best");
   assert.equal(titleOfBest([{}, { isMissing: true }], false), "Best (excluding 1 task with unreadable metrics)");
+});
+
+test("a comparison has no rows for the ranks of a gang that log nothing", () => {
+  const namesIn = (...reports: Partial<Report>[]) => withoutSilentRanks(reports as Report[]).map(({ name }) => name);
+  assert.deepEqual(namesIn({ name: "ddp-0" }, { name: "ddp-1", metrics: [{ name: "loss", value: 1 }] }), ["ddp-1"]);
+  assert.deepEqual(namesIn({ name: "ddp-0" }, { name: "ddp-1" }), ["ddp-0"]);
 });
