@@ -21,8 +21,8 @@ import (
 // runtime/outputs/DESIGN.md.
 
 // releaseOutputs prepares a mounted volume for a container that can change the outputs of an earlier run. It reports
-// whether that container needs the volume's root layer, because an earlier attempt of its job has outputs there.
-func (p *preparer) releaseOutputs(ctx context.Context, dir string) (inRoot bool) {
+// whether that container needs the volume's root layer, because an earlier attempt of its job has saved its work there.
+func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bool) {
 	run := p.assignment
 
 	// Only a job's own next attempt takes its outputs back. If anything else takes over the volume, the results stay.
@@ -32,13 +32,17 @@ func (p *preparer) releaseOutputs(ctx context.Context, dir string) (inRoot bool)
 		p.agent.linkPendingOutputs(ctx, containerspec.VolumeID(run), dir)
 		err = outputs.Reset(dir)
 	case run.Attempt > 1 || p.restarting:
-		inRoot = outputs.InRootLayer(dir)
-		err = outputs.Unlink(ctx, dir, inRoot)
+		needsRoot = outputs.NeedsRootLayer(dir)
+		image := ""
+		if needsRoot && !run.Spec.FreshRoot {
+			image = run.Spec.ImageDigest
+		}
+		err = outputs.Unlink(ctx, dir, image)
 	}
 	if err != nil {
 		p.agent.warn("failed to release the previous run's outputs", err, "run", p.run)
 	}
-	return inRoot
+	return needsRoot
 }
 
 // beginOutputs records where a job writes, just before its container starts. If that fails, the job must not start: it
@@ -56,6 +60,7 @@ func (r *runner) beginOutputs(ctx context.Context, job *model.Assignment) error 
 	}
 
 	err = outputs.Begin(volume.Path, outputs.Job{
+		Image:      job.Spec.ImageDigest,
 		DataDir:    job.Spec.DataDir(),
 		WorkDir:    cmp.Or(r.container.Dir, job.Spec.StartDir()),
 		ResultsDir: job.Spec.ResultsDir,

@@ -18,18 +18,10 @@ const (
 const maxGroupsInPart = 100
 
 // group is some entries of one directory that are taken together or not at all.
-type group []entry
-
-// total adds up a group. If it has several entries, their name is a pattern, as in "out/checkpoint-*".
-func (g group) total() entry {
-	sum := g[0]
-	for _, e := range g[1:] {
-		sum.name = patternOf(e.name)
-		sum.files += e.files
-		sum.bytes += e.bytes
-		sum.uncounted = sum.uncounted || e.uncounted
-	}
-	return sum
+type group struct {
+	entries []entry
+	// total has their sums. If there are several, its name is a pattern, as in "out/checkpoint-*".
+	total entry
 }
 
 var number = regexp.MustCompile(`[0-9]+(\.[0-9]+)?`)
@@ -46,12 +38,20 @@ func groupNumbered(entries []entry) (groups []group) {
 	indexes := map[string]int{}
 	for _, e := range entries {
 		pattern := patternOf(e.name)
-		if i, found := indexes[pattern]; found {
-			groups[i] = append(groups[i], e)
-		} else {
+		i, found := indexes[pattern]
+		if !found {
 			indexes[pattern] = len(groups)
-			groups = append(groups, group{e})
+			groups = append(groups, group{entries: []entry{e}, total: e})
+			continue
 		}
+
+		g := &groups[i]
+		g.entries = append(g.entries, e)
+		g.total.name = pattern
+		g.total.files += e.files
+		g.total.bytes += e.bytes
+		g.total.model = max(g.total.model, e.model)
+		g.total.uncounted = g.total.uncounted || e.uncounted
 	}
 	return groups
 }
@@ -69,7 +69,7 @@ type fitter struct {
 // take takes as much of the groups as fits, and returns the rest.
 func (f *fitter) take(groups []group) (rest []entry) {
 	// Take the smallest first. Logs, plots and the final model then fit, even if the checkpoints don't.
-	slices.SortStableFunc(groups, func(a, b group) int { return cmp.Compare(a.total().bytes, b.total().bytes) })
+	slices.SortStableFunc(groups, func(a, b group) int { return cmp.Compare(a.total.bytes, b.total.bytes) })
 	var tooLarge []group
 	for _, g := range groups {
 		if !f.takeWhole(g) {
@@ -77,12 +77,13 @@ func (f *fitter) take(groups []group) (rest []entry) {
 		}
 	}
 
-	// Many projects write everything below one directory, so look inside the ones that didn't fit.
+	// Many projects write everything below one directory, so look inside the ones that didn't fit. One without known
+	// outputs is probably a dataset that was too large to search.
 	for _, g := range tooLarge {
-		if len(g) == 1 && g[0].isDir && g[0].name != f.source {
-			rest = append(rest, f.takePart(g[0])...)
+		if len(g.entries) == 1 && g.total.isDir && g.total.files > 0 {
+			rest = append(rest, f.takePart(g.total)...)
 		} else {
-			rest = append(rest, g.total())
+			rest = append(rest, g.total)
 		}
 	}
 	return rest
@@ -90,12 +91,12 @@ func (f *fitter) take(groups []group) (rest []entry) {
 
 // takeWhole takes a group if it fits, and reports whether it did.
 func (f *fitter) takeWhole(g group) bool {
-	total := g.total()
+	total := g.total
 	if total.uncounted || f.bytes+total.bytes > MaxBytes || f.files+total.files > MaxFiles {
 		return false
 	}
 
-	f.taken = append(f.taken, g...)
+	f.taken = append(f.taken, g.entries...)
 	f.files += total.files
 	f.bytes += total.bytes
 	return true
@@ -110,8 +111,8 @@ func (f *fitter) takePart(dir entry) (rest []entry) {
 
 	entries := f.search(f.source, dir.name)
 	groups := groupNumbered(entries)
-	listed := !slices.ContainsFunc(entries, func(e entry) bool { return e.name == dir.name })
-	if !listed || len(groups) > maxGroupsInPart {
+	tooManyToList := slices.ContainsFunc(entries, func(e entry) bool { return e.name == dir.name })
+	if tooManyToList || len(groups) > maxGroupsInPart {
 		return whole
 	}
 

@@ -27,6 +27,16 @@ func TestOversizeDirectoryIsTakenInPart(t *testing.T) {
 	v.wantResults("")
 }
 
+func TestNumberedCheckpointsAtTheTopAreTakenTogether(t *testing.T) {
+	v := newVolume(t)
+	v.begin("")
+	v.writeSparse("data/p/1.pt", MaxBytes)
+	v.writeSparse("data/p/2.pt", MaxBytes)
+
+	expect(t, "left out", v.link().LeftOut, "*.pt (4 GiB)")
+	v.wantResults("")
+}
+
 func TestNumberedCheckpointsAreTakenTogether(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")

@@ -1,7 +1,7 @@
 package outputs
 
 import (
-	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -10,39 +10,22 @@ import (
 	"berth/runtime"
 )
 
-// This file finds the outputs that aren't among the results, so that the user hears of them and a trim spares them.
+// This file finds the outputs that aren't among the results, so that the user hears of them and berth doesn't delete them.
 
 // leftOutBy returns the outputs that a plan leaves out, anywhere on the volume.
 func (v *volume) leftOutBy(p *plan) []entry {
-	others := v.searchAround(runtime.DiskData, p.source)
-
-	// If a dataset has used up the budget, every other place would look as if it might have outputs.
+	// If a dataset has used up the plan's budget, every other place would look as if it might have outputs.
 	v.budget = maxSearchedEntries
-	others = append(others, v.searchRootLayer(p.source)...)
+	others := v.searchRootLayer(p.source)
+	others = append(others, v.searchAround(runtime.DiskData, p.source)...)
+
+	// The hidden entries come last, because they're the ones that the plan and the searches above have passed.
 	others = append(others, v.searchHidden(p.source)...)
 
 	// A symlink isn't worth a warning. It may be the one that leads to the source.
 	others = slices.DeleteFunc(others, func(e entry) bool { return !e.hasData && !e.uncounted })
 	return slices.Concat(p.tooLarge, p.passed, others)
 }
-
-// InRootLayer reports whether the job on the volume mounted at dir has outputs outside its data directory, or may have.
-// Its next attempt then has to continue with the same root layer.
-func InRootLayer(dir string) bool {
-	v, err := openVolume(dir)
-	if err != nil {
-		return true
-	}
-	defer v.close()
-
-	if v.Since.IsZero() {
-		return false
-	}
-	p := v.plan()
-	return isWithin(p.source, rootLayer) || slices.ContainsFunc(v.leftOutBy(&p), entry.isInRootLayer)
-}
-
-func (e entry) isInRootLayer() bool { return isWithin(e.name, rootLayer) }
 
 // mayBeWanted reports whether the user may want some of the outputs that a plan leaves out.
 func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
@@ -55,11 +38,33 @@ func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 		return true
 	case p.choice == written:
 		// A job that only sends its logs or plots to $BERTH_RESULTS must not lose its model.
-		return slices.ContainsFunc(leftOut, func(e entry) bool { return e.hasModel }) && !v.resultsHaveModel()
+		return slices.ContainsFunc(leftOut, entry.mayHaveModel) && !v.resultsHaveModel()
 	default:
 		// She named the directory to keep.
 		return false
 	}
+}
+
+// NeedsRootLayer reports whether the next attempt of the job on the volume mounted at dir has to continue with the same
+// root layer, because its checkpoints or its --results directory are there. Other jobs are better off with their image's
+// files: a command such as "git clone" fails if it has already run.
+func NeedsRootLayer(dir string) bool {
+	v, err := openVolume(dir)
+	if err != nil {
+		return true
+	}
+	defer v.close()
+
+	if v.Since.IsZero() {
+		return false
+	}
+
+	p := v.plan()
+	if p.choice == named && isWithin(p.source, rootLayer) {
+		return true
+	}
+	all := slices.Concat(p.taken, v.leftOutBy(&p))
+	return slices.ContainsFunc(all, func(e entry) bool { return e.isInRootLayer() && e.mayHaveModel() })
 }
 
 // searchAround returns the entries with outputs below area, apart from source.
@@ -74,40 +79,44 @@ func (v *volume) searchAround(area, source string) (found []entry) {
 	return found
 }
 
-// systemDirs are the top-level directories of an image that programs get installed in, or that hold their state.
-var systemDirs = strings.Fields("bin boot dev etc lib lib32 lib64 libx32 proc run sbin sys usr var")
-
 // searchRootLayer returns the entries with outputs outside the data directory, such as ~/ray_results, apart from source.
 func (v *volume) searchRootLayer(source string) (found []entry) {
 	workDir := v.workDir()
+	isEntered := func(name string) bool {
+		leadsToJob := isWithin(workDir, name) || isWithin(source, name)
+		return name != source && (leadsToJob || hasUnrelatedEntries(name)) && v.isDir(name)
+	}
 
 	for queue := []string{rootLayer}; len(queue) > 0; queue = queue[1:] {
 		dir := queue[0]
+
+		// Some subdirectories are searched in a later round, so that their entries are judged and named one by one.
+		var later []string
 		entries := v.searchExcept(dir, dir, func(name string) bool {
-			if name == source {
+			if isEntered(name) {
+				later = append(later, name)
 				return true
 			}
-
-			enter := hasUnrelatedEntries(name) || isWithin(workDir, name) || isWithin(source, name)
-			if enter && v.isDir(name) {
-				queue = append(queue, name)
-				return true
-			}
-			return dir == rootLayer && slices.Contains(systemDirs, path.Base(name))
+			return name == source || isSystemDir(name) || isDownloadDir(name)
 		})
-		found = append(found, entries...)
+
+		// The marks of an environment are in the image, so the root layer only has the packages that the job added.
+		for _, e := range entries {
+			switch e.environment {
+			case "":
+				found = append(found, e)
+			case e.name: // it's nothing but the environment
+			default:
+				later = append(later, e.name)
+			}
+		}
+		queue = append(queue, later...)
 	}
-	return v.withoutByproducts(found)
+	return v.withoutScratch(found)
 }
 
-// hasUnrelatedEntries reports whether the entries of a directory in the root layer should be judged and named one by one.
-func hasUnrelatedEntries(name string) bool {
-	dir := strings.TrimPrefix(name, rootLayer)
-	return slices.Contains([]string{"/home", "/opt", "/root", "/tmp"}, dir) || path.Dir(dir) == "/home"
-}
-
-// withoutByproducts removes the entries of the root layer that programs write for themselves.
-func (v *volume) withoutByproducts(entries []entry) []entry {
+// withoutScratch removes the root layer's entries in /tmp and in system directories, unless the job works there.
+func (v *volume) withoutScratch(entries []entry) []entry {
 	workDir := v.workDir()
 	resultsHaveModel := sync.OnceValue(v.resultsHaveModel)
 
@@ -117,11 +126,10 @@ func (v *volume) withoutByproducts(entries []entry) []entry {
 		case isWithin(e.name, workDir):
 			return false
 		case top == "tmp":
-			// Hugging Face's examples save to /tmp, but nearly everything else there is scratch.
-			return !e.hasModel || resultsHaveModel()
+			// Hugging Face's examples save to /tmp, so the job's only model may be there.
+			return e.model < surelyModel || resultsHaveModel()
 		default:
-			// The marks of an environment are in the image, so the root layer only has the packages that the job added.
-			return e.hasPackages || slices.Contains(systemDirs, top)
+			return isSystemDir(path.Join(rootLayer, top))
 		}
 	})
 }
@@ -131,57 +139,41 @@ func (v *volume) isDir(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-// toolEntries are the hidden names that well-known tools use for their caches, settings and credentials.
-var toolEntries = strings.Fields(`
-	.aws .azure .berth .bun .cache .cargo .conda .config .cupy .deepspeed .docker .dvc .eggs .git .gnupg .gradle .hg
-	.huggingface .hypothesis .ipynb_checkpoints .ipython .ivy2 .julia .jupyter .kaggle .keras .kube .local .locks .m2
-	.mamba .matplotlib .mujoco .mypy_cache .nox .npm .nv .pixi .pki .pytest_cache .ruff_cache .rustup .ssh .svn .torch
-	.tox .triton .uv .venv .vscode-server .yarn`)
+// maxHidden limits volume.hidden.
+const maxHidden = 1000
 
-// noteIgnored remembers an entry that the search has skipped, if it may hold the job's work, as .checkpoints does.
+// noteIgnored remembers an entry that a search has skipped, if it may hold the job's work, as .checkpoints does.
 func (v *volume) noteIgnored(name string) {
-	const maxHidden = 1000
-
-	base := path.Base(name)
-	unknown := strings.HasPrefix(base, ".") && !slices.Contains(toolEntries, base)
-	if unknown && len(v.hidden) < maxHidden && !slices.Contains(v.hidden, name) {
-		v.hidden = append(v.hidden, name)
-	}
-}
-
-// searchHidden returns the hidden entries with outputs that the search has passed in the working directory or in
-// source. They never become results, because they may be credentials.
-func (v *volume) searchHidden(source string) (found []entry) {
-	// A hidden file that's smaller than this is a setting, a lock or a key.
+	// A hidden file that's smaller than this is a setting, a lock or a key, unless it's named like a model.
 	const minFileBytes = 1 << 20
 
+	base := path.Base(name)
+	if !strings.HasPrefix(base, ".") || slices.Contains(toolEntries, base) || len(v.hidden) == maxHidden {
+		return
+	}
+	info, err := v.root.Lstat(name)
+	if err != nil {
+		return
+	}
+
+	isWork := info.Size() >= minFileBytes || modelLikelihood(base, info) == surelyModel
+	if info.IsDir() || (isWork && !changedAt(info).Before(v.Since)) {
+		v.hidden[name] = true
+	}
+}
+
+// searchHidden returns the hidden entries with outputs that searches have passed in the working directory or in source.
+// They never become results, because they may be credentials.
+func (v *volume) searchHidden(source string) (found []entry) {
 	workDir := v.workDir()
-	for _, name := range v.hidden {
-		if !isWithin(name, workDir) && !isWithin(name, source) {
-			continue
-		}
-		if e := v.measure(path.Dir(name), name); e.isDir || e.hasModel || e.bytes >= minFileBytes {
-			found = append(found, e)
+	if len(v.hidden) == maxHidden { // there may be more
+		found = append(found, entry{name: workDir, isDir: true, uncounted: true})
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(v.hidden)) {
+		if isWithin(name, workDir) || isWithin(name, source) {
+			found = append(found, v.measure(path.Dir(name), name))
 		}
 	}
-	return found
-}
-
-// modelExtensions are the file name extensions that training libraries save weights with.
-var modelExtensions = strings.Fields(`
-	.bin .cbm .ckpt .distcp .eqx .gguf .h5 .hdf5 .joblib .keras .model .msgpack .nemo .npz .onnx .pb .pdparams .pickle
-	.pkl .pt .pth .safetensors .tflite .ubj .zip`)
-
-// isModel reports whether a file looks like a trained model or a checkpoint.
-func isModel(name string, info fs.FileInfo) bool {
-	name = strings.TrimSuffix(name, ".tar") // as in PyTorch's examples: model_best.pth.tar
-	return info.Mode().IsRegular() && slices.Contains(modelExtensions, path.Ext(name))
-}
-
-// resultsHaveModel reports whether a model is known to be among the results.
-func (v *volume) resultsHaveModel() (found bool) {
-	v.walk(runtime.DiskResults, new(maxSearchedPerTop), func(name string, info fs.FileInfo) {
-		found = found || isModel(name, info)
-	})
 	return found
 }

@@ -1,6 +1,7 @@
 package outputs
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -31,7 +32,31 @@ func TestWhatIsLeftOut(t *testing.T) {
 		},
 		{
 			name:  "installed programs, caches and scratch",
-			files: root + "usr/bin/a " + root + "opt/conda/lib/site-packages/a.pth " + root + "root/.tool/a " + root + "tmp/a/b",
+			files: root + "usr/bin/a " + root + "opt/conda/lib/python3.12/site-packages/a.pth " + root + "root/.tool/a",
+		},
+		{
+			name:  "downloads",
+			files: root + "root/nltk_data/punkt.zip " + root + "tmp/data.zip",
+		},
+		{
+			name:    "next to an environment",
+			files:   root + "app/venv/lib/python3.12/site-packages/a " + root + "app/venv/bin/a " + root + "app/out/a",
+			leftOut: "/app/out/ (1 B)", incomplete: true,
+		},
+		{
+			name:       "hidden named directory",
+			resultsDir: ".out",
+			files:      "data/p/.out/model.pt",
+		},
+		{
+			name:    "predictions are no model",
+			files:   "results/predictions.npz data/p/classifier.pkl",
+			leftOut: "classifier.pkl (1 B)", incomplete: true,
+		},
+		{
+			name:    "search that didn't get to the model",
+			files:   "results/plot.png data/p/out" + strings.Repeat("/d", maxDepth) + "/model.pt",
+			leftOut: "out/", incomplete: true,
 		},
 		{
 			name:    "only model in /tmp",
@@ -75,8 +100,33 @@ func TestWhatIsLeftOut(t *testing.T) {
 			outcome := v.link()
 			expect(t, "left out", outcome.LeftOut, tt.leftOut)
 			expect(t, "incomplete", outcome.Incomplete, tt.incomplete)
-			expect(t, "in the root layer", InRootLayer(v.dir), strings.HasPrefix(tt.leftOut, "/"))
 			expect(t, "has a warning", outcome.Warning != "", tt.incomplete)
 		})
+	}
+}
+
+func TestHiddenFilesHideNoHiddenDirectory(t *testing.T) {
+	v := newVolume(t)
+	v.begin("")
+	for i := range maxHidden {
+		v.write(fmt.Sprint("data/p/images/._", i))
+	}
+	v.write("data/p/out/.checkpoints/1")
+
+	expect(t, "left out", v.link().LeftOut, "out/.checkpoints/ (1 B)")
+}
+
+func TestNeedsRootLayer(t *testing.T) {
+	for file, want := range map[string]bool{
+		"app/last.ckpt":                      true,
+		"root/ray_results/checkpoint_0/data": true,
+		"opt/repo/train.py":                  false,
+		"app/train.log":                      false,
+		"usr/lib/python3/a.pth":              false,
+	} {
+		v := newVolume(t)
+		v.beginIn("/app", "")
+		v.write(rootLayer+"/"+file, "data/model.pt")
+		expect(t, file, NeedsRootLayer(v.dir), want)
 	}
 }

@@ -206,9 +206,9 @@ func (l *linker) copyOwner(name string, from fs.FileInfo) error {
 }
 
 // Unlink removes the links that Link made on the volume mounted at dir. Call it before a container can write to the
-// volume again. Otherwise, a checkpoint that the container deletes would keep its space. keepsRoot says whether that
-// container continues with the root layer that's on the volume.
-func Unlink(ctx context.Context, dir string, keepsRoot bool) error {
+// volume again. Otherwise, a checkpoint that the container deletes would keep its space. If that container asks to keep
+// the root layer that's on the volume, image is the digest of its image. Otherwise it's "".
+func Unlink(ctx context.Context, dir, image string) error {
 	v, err := openVolume(dir)
 	if err != nil {
 		return err
@@ -216,6 +216,7 @@ func Unlink(ctx context.Context, dir string, keepsRoot bool) error {
 	defer v.close()
 
 	// If the next container starts with a new root layer, links to the old one are about to be the only copies.
+	keepsRoot := image != "" && image == v.Job.Image
 	originalsStay := isWithin(v.LinkedFrom, runtime.DiskData) || (keepsRoot && isWithin(v.LinkedFrom, rootLayer))
 	if !originalsStay {
 		return nil

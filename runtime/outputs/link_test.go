@@ -72,8 +72,8 @@ func (v testVolume) begin(resultsDir string) {
 
 func (v testVolume) beginIn(workDir, resultsDir string) {
 	v.t.Helper()
-	v.must(Unlink(v.t.Context(), v.dir, false /* keepsRoot */))
-	v.must(Begin(v.dir, Job{DataDir: "/workspace", WorkDir: workDir, ResultsDir: resultsDir}))
+	v.must(Unlink(v.t.Context(), v.dir, "" /* image */))
+	v.must(Begin(v.dir, Job{Image: "old", DataDir: "/workspace", WorkDir: workDir, ResultsDir: resultsDir}))
 }
 
 func (v testVolume) link() Outcome {
@@ -315,7 +315,7 @@ func TestLinksComeBackIfTheAttemptNeverStarts(t *testing.T) {
 	v.write("data/p/model.pt")
 	v.link()
 
-	v.must(Unlink(t.Context(), v.dir, false /* keepsRoot */))
+	v.must(Unlink(t.Context(), v.dir, "" /* image */))
 	v.link()
 	v.wantResults("model.pt")
 }
@@ -407,4 +407,17 @@ func TestLinkGivesUpOnEndlessResults(t *testing.T) {
 	if !outcome.Incomplete || IsPending(v.dir) {
 		t.Errorf("outcome = %+v, pending = %t; want an incomplete outcome that's final", outcome, IsPending(v.dir))
 	}
+}
+
+// With another image, the next attempt gets a new root layer even if it asks for the old one.
+func TestResultsInTheRootLayerOutliveTheirImage(t *testing.T) {
+	v := newVolume(t)
+	v.beginIn("/app", "")
+	v.write("root/upper/app/model.pt")
+	v.link()
+
+	v.must(Unlink(t.Context(), v.dir, "new"))
+	v.wantResults("model.pt")
+	v.must(Unlink(t.Context(), v.dir, "old"))
+	v.wantResults("")
 }

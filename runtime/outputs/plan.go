@@ -50,17 +50,17 @@ func (v *volume) plan() plan {
 	}
 
 	p := plan{source: source, choice: collected}
-	var candidates []group
+	var candidates []entry
 	for _, e := range entries {
 		if slices.Contains(declared, path.Base(e.name)) { // never replace what the job wrote to $BERTH_RESULTS
 			p.passed = append(p.passed, e)
 		} else {
-			candidates = append(candidates, group{e})
+			candidates = append(candidates, e)
 		}
 	}
 
 	f := fitter{volume: v, source: source}
-	p.tooLarge = f.take(candidates)
+	p.tooLarge = f.take(groupNumbered(candidates))
 	p.taken = f.taken
 	return p
 }

@@ -33,6 +33,7 @@ const (
 
 // Job says where a job writes. Its paths are the ones that the container sees.
 type Job struct {
+	Image   string // the digest of the container's image
 	DataDir string // where the volume's data directory is mounted
 	WorkDir string // the container's working directory
 	// ResultsDir is the directory that the user named with --results, relative to WorkDir. It may be empty.
@@ -58,13 +59,14 @@ type volume struct {
 	dir  string
 	root *os.Root
 
-	budget int      // how many more entries may be read in search of outputs
-	hidden []string // the hidden entries that the search has passed, except those of well-known tools
+	budget int // how many more entries may be read in search of outputs
+	// hidden has the hidden entries that searches have passed so far, if they may hold the job's work.
+	hidden map[string]bool
 }
 
 // openVolume opens the volume mounted at dir. The caller must close it.
 func openVolume(dir string) (*volume, error) {
-	v := &volume{dir: dir, budget: maxSearchedEntries}
+	v := &volume{dir: dir, budget: maxSearchedEntries, hidden: map[string]bool{}}
 
 	data, err := tenantfiles.ReadFile(dir, recordFile, maxRecordBytes)
 	if err == nil {

@@ -1,6 +1,7 @@
 package outputs
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path"
@@ -27,15 +28,21 @@ type entry struct {
 	bytes int64
 	// hasData is set if it has a regular file, and not just symlinks.
 	hasData bool
-	// hasModel is set if it has a file that looks like a trained model.
-	hasModel bool
-	// hasPackages is set if it has installed Python packages.
-	hasPackages bool
+	// model is the highest likelihood among its files.
+	model likelihood
+	// environment is a Python environment in it that the job has installed packages in, or "".
+	environment string
 	// uncounted is set if the search ran into a limit or an error, so there may be more than the totals say.
 	uncounted bool
 }
 
-// search returns the entries of dir that have outputs in them. dir is source or is below it.
+// mayHaveModel reports whether a model or a checkpoint may be among the outputs.
+func (e entry) mayHaveModel() bool { return e.model >= maybeModel || e.uncounted }
+
+func (e entry) isInRootLayer() bool { return isWithin(e.name, rootLayer) }
+
+// search returns the entries of dir that have outputs in them. dir is source or is below it. If dir can't be listed in
+// full, the result also has dir itself, as an uncounted entry.
 func (v *volume) search(source, dir string) []entry {
 	return v.searchExcept(source, dir, func(string) bool { return false })
 }
@@ -51,11 +58,11 @@ func (v *volume) searchExcept(source, dir string, skip func(name string) bool) (
 
 	for _, base := range names {
 		name := path.Join(dir, base)
-		if IsIgnored(base) {
-			v.noteIgnored(name)
+		if skip(name) {
 			continue
 		}
-		if skip(name) {
+		if IsIgnored(base) {
+			v.noteIgnored(name)
 			continue
 		}
 		if e := v.measure(source, name); e.files > 0 || e.uncounted {
@@ -74,8 +81,8 @@ func (v *volume) measure(source, top string) entry {
 	complete := v.eachOutput(source, top, &left, func(name string, info fs.FileInfo) {
 		e.isDir = name != top
 		e.hasData = e.hasData || info.Mode().IsRegular()
-		e.hasModel = e.hasModel || isModel(name, info)
-		e.hasPackages = e.hasPackages || strings.Contains(name, "/site-packages/")
+		e.model = max(e.model, modelLikelihood(v.Job.pathOf(name), info))
+		e.environment = cmp.Or(e.environment, environmentOf(name))
 		e.files++
 		e.bytes += min(info.Size(), maxCountedSize)
 	})

@@ -36,6 +36,7 @@ func (v *volume) walk(dir string, budget *int, visit func(name string, info fs.F
 			complete = false
 		}
 		if slices.ContainsFunc(names, marksEnvironment) {
+			*budget -= min(len(names), *budget)
 			continue
 		}
 

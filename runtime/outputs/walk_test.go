@@ -63,3 +63,11 @@ func TestWalkOfMissingDirectoryOrPipe(t *testing.T) {
 	_, complete = v.walked(10)
 	expect(t, "complete for a pipe", complete, false)
 }
+
+func TestWalkPaysForTheCachesThatItSkips(t *testing.T) {
+	v := newVolume(t)
+	v.write("data/a/CACHEDIR.TAG", "data/a/x", "data/b/file")
+
+	_, complete := v.walked(4)
+	expect(t, "complete", complete, false)
+}
