@@ -223,6 +223,13 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 	if i.PinnedImage != nil {
 		digest = i.PinnedImage.Digest
 	}
+
+	// A task's files follow its array's policy. Its own is always "delete", which would mislead.
+	storagePolicy := i.StoragePolicy
+	if i.Array != "" {
+		storagePolicy = ""
+	}
+
 	request := []output.Section{
 		{Label: "Image digest", Text: digest},
 		{Label: "Template", Text: i.Template.Name},
@@ -231,7 +238,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 		{Label: "Image update", Text: n.About(i, imageUpdateText(i.PinnedImage))},
 		{Label: "At next start", Text: n.About(i, nextStartText(i))},
 		{Label: "Idle timeout", Text: idleTimeoutText(i)},
-		{Label: "Storage policy", Text: i.StoragePolicy},
+		{Label: "Storage policy", Text: storagePolicy},
 		{Label: "Restart policy", Text: i.DescribeRestart()},
 		{Label: "Priority", Text: priorityText(i)},
 		{Label: "Budget", Text: budgetText(i)},
