@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -67,6 +68,12 @@ func findFiles(volume string, p places) *search {
 	s.addLogs(runtime.DiskData, private)
 	s.addMetricsFiles(runtime.DiskResults, declared)
 	s.addLogs(runtime.DiskResults, declared)
+
+	// Some libraries log outside the working directory, as Ray does in ~/ray_results.
+	hasLog := slices.ContainsFunc(s.files, func(f metricsfile.File) bool { return metricsfile.IsLog(f.Name) })
+	if !hasLog && p.WorkDir != "" {
+		s.addLogs(rootLayer, private)
+	}
 	return s
 }
 

@@ -321,3 +321,19 @@ func TestLargeFilesAreReadLessOften(t *testing.T) {
 		v.want("third[1 2] private")
 	})
 }
+
+func TestLogsOutsideTheDataDirectory(t *testing.T) {
+	v := newVolume(t)
+	v.begin()
+	v.write("root/upper/root/ray_results/trial/progress.csv", csvLog("loss"))
+	v.want("loss[1 2] private")
+}
+
+// MLflow's copy of a log is in a directory with a random name, which would give each task of a sweep its own metrics.
+func TestCopiesOfLogsAreSkipped(t *testing.T) {
+	v := newVolume(t)
+	v.begin()
+	v.write("data/runs/train/results.csv", csvLog("loss"))
+	v.write("data/mlruns/1/9665140d/artifacts/results.csv", csvLog("loss"))
+	v.want("loss[1 2] private")
+}

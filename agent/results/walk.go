@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -27,6 +28,9 @@ const (
 	// queuedPerTurn is how many entries can be queued for the price of a turn, which bounds a walk's memory.
 	queuedPerTurn = 16
 )
+
+// skippedDirs hold installed packages, or the copies that MLflow and Ray make of a job's logs.
+var skippedDirs = []string{"site-packages", "dist-packages", "mlruns", "mlartifacts", "driver_artifacts"}
 
 // walker is the state of one call of walk.
 type walker struct {
@@ -124,9 +128,8 @@ func (l *listing) takeTurn(w *walker) (done bool) {
 
 // add queues an entry of the named directory, if it may be or contain a log.
 func (l *listing) add(w *walker, name string, e entry) {
-	installed := e.base == "site-packages" || e.base == "dist-packages"
 	switch {
-	case outputs.IsIgnored(e.base) || installed:
+	case outputs.IsIgnored(e.base) || slices.Contains(skippedDirs, e.base):
 	case !e.isDir && !metricsfile.IsLog(e.base) && !metricsfile.IsMetricsFile(e.base):
 	case outputs.IsTooLong(name + "/" + e.base):
 		w.tooDeep = true
