@@ -25,6 +25,12 @@ var downloadDirs = strings.Fields(`
 
 func isDownloadDir(name string) bool { return slices.Contains(downloadDirs, path.Base(name)) }
 
+// holdsOthersModels reports whether any models in a directory were installed or downloaded, and not trained.
+func holdsOthersModels(name string) bool {
+	libraries := []string{"site-packages", "dist-packages", "node_modules", ".cache", ".torch"}
+	return slices.Contains(libraries, path.Base(name)) || isDownloadDir(name) || strings.HasSuffix(name, "/.keras/models")
+}
+
 // hasUnrelatedEntries reports whether a directory in the root layer is one that many programs or users share.
 func hasUnrelatedEntries(name string) bool {
 	dir := strings.TrimPrefix(name, rootLayer)
@@ -82,7 +88,13 @@ func modelLikelihood(filePath string, info fs.FileInfo) likelihood {
 		return notModel
 	case slices.Contains(weightExtensions, path.Ext(base)), isData && strings.Contains(base, "model"):
 		return surelyModel
+	case strings.Contains(filePath, "/wandb/artifacts/staging/"):
+		// W&B keeps an artifact here, under a random name, until it has been uploaded.
+		return surelyModel
 	case isData, checkpointDir.MatchString(filePath):
+		return maybeModel
+	case strings.Contains(base, "model") && slices.Contains([]string{".json", ".txt", ""}, path.Ext(base)):
+		// XGBoost and LightGBM save models as text.
 		return maybeModel
 	default:
 		return notModel

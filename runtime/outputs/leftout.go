@@ -1,11 +1,12 @@
 package outputs
 
 import (
+	"context"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"berth/runtime"
 )
@@ -21,6 +22,11 @@ func (v *volume) leftOutBy(p *plan) []entry {
 
 	// The hidden entries come last, because they're the ones that the plan and the searches above have passed.
 	others = append(others, v.searchHidden(p.source)...)
+
+	// Programs save models in all kinds of places, so look everywhere before concluding that the job has none.
+	if dirs := v.findStrayModels(p.source, others); len(dirs) > 0 && !v.resultsHaveModel() {
+		others = append(others, dirs...)
+	}
 
 	// A symlink isn't worth a warning. It may be the one that leads to the source.
 	others = slices.DeleteFunc(others, func(e entry) bool { return !e.hasData && !e.uncounted })
@@ -112,26 +118,48 @@ func (v *volume) searchRootLayer(source string) (found []entry) {
 		}
 		queue = append(queue, later...)
 	}
-	return v.withoutScratch(found)
+	return slices.DeleteFunc(found, func(e entry) bool { return v.isScratch(e.name) })
 }
 
-// withoutScratch removes the root layer's entries in /tmp and in system directories, unless the job works there.
-func (v *volume) withoutScratch(entries []entry) []entry {
-	workDir := v.workDir()
-	resultsHaveModel := sync.OnceValue(v.resultsHaveModel)
+// isScratch reports whether a name in the root layer is in /tmp or a system directory, and the job doesn't work there.
+func (v *volume) isScratch(name string) bool {
+	top, _, _ := strings.Cut(strings.TrimPrefix(name, rootLayer+"/"), "/")
+	return (top == "tmp" || isSystemDir(path.Join(rootLayer, top))) && !isWithin(name, v.workDir())
+}
 
-	return slices.DeleteFunc(entries, func(e entry) bool {
-		top, _, _ := strings.Cut(strings.TrimPrefix(e.name, rootLayer+"/"), "/")
+// findStrayModels returns the directories of the root layer that the job has saved a model in, unless they're in source
+// or among the known entries. It includes the places that searchRootLayer skips: Hugging Face's examples save to /tmp,
+// Ultralytics to /usr/src, and W&B to ~/.local.
+func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
+	const maxDirs = 20
+
+	skipped := map[string]bool{source: true}
+	for _, e := range known {
+		skipped[e.name] = true
+	}
+
+	budget := maxSearchedPerTop
+	visit := func(name string, info fs.FileInfo) (enter bool, err error) {
+		budget--
 		switch {
-		case isWithin(e.name, workDir):
-			return false
-		case top == "tmp":
-			// Hugging Face's examples save to /tmp, so the job's only model may be there.
-			return e.model < surelyModel || resultsHaveModel()
-		default:
-			return isSystemDir(path.Join(rootLayer, top))
+		case budget < 0 || len(dirs) == maxDirs:
+			return false, fs.SkipAll
+		case skipped[name] || skipped[path.Dir(name)]:
+			return false, nil
+		case info.IsDir():
+			return !holdsOthersModels(name), nil
 		}
-	})
+
+		if modelLikelihood(name, info) == surelyModel && !changedAt(info).Before(v.Since) {
+			dir := path.Dir(name)
+			skipped[dir] = true
+			dirs = append(dirs, v.measure(dir, dir))
+		}
+		return false, nil
+	}
+
+	_ = walkAll(context.Background(), v.root, rootLayer, visit) // what was found before a limit still counts
+	return dirs
 }
 
 func (v *volume) isDir(name string) bool {

@@ -64,6 +64,21 @@ func TestWhatIsLeftOut(t *testing.T) {
 			leftOut: "/tmp/test-clm/ (1 B)", incomplete: true,
 		},
 		{
+			name:    "only model in a system directory",
+			files:   root + "usr/src/ultralytics/runs/last.pt " + root + "usr/lib/python3/dist-packages/a.pth",
+			leftOut: "/usr/src/ultralytics/runs/ (1 B)", incomplete: true,
+		},
+		{
+			name:    "artifact that W&B hasn't uploaded",
+			files:   root + "root/.local/share/wandb/artifacts/staging/tmp3b",
+			leftOut: "/root/.local/share/wandb/artifacts/staging/ (1 B)", incomplete: true,
+		},
+		{
+			name:    "model as text",
+			files:   "results/report.txt data/p/model.json",
+			leftOut: "model.json (1 B)", incomplete: true,
+		},
+		{
 			name:  "another model in /tmp",
 			files: root + "tmp/test-clm/model.safetensors data/p/model.pt",
 		},
@@ -118,15 +133,15 @@ func TestHiddenFilesHideNoHiddenDirectory(t *testing.T) {
 
 func TestNeedsRootLayer(t *testing.T) {
 	for file, want := range map[string]bool{
-		"app/last.ckpt":                      true,
-		"root/ray_results/checkpoint_0/data": true,
-		"opt/repo/train.py":                  false,
-		"app/train.log":                      false,
-		"usr/lib/python3/a.pth":              false,
+		"app/last.ckpt":                       true,
+		"root/ray_results/checkpoint_0/data":  true,
+		"opt/repo/train.py":                   false,
+		"app/train.log":                       false,
+		"usr/lib/python3/dist-packages/a.pth": false,
 	} {
 		v := newVolume(t)
 		v.beginIn("/app", "")
-		v.write(rootLayer+"/"+file, "data/model.pt")
+		v.write(rootLayer+"/"+file, "data/log")
 		expect(t, file, NeedsRootLayer(v.dir), want)
 	}
 }
