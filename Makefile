@@ -40,7 +40,7 @@ GO_BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)'
 # old drivers need those functions.
 export CGO_CFLAGS := -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS := -O2 -g -Wl,-z,lazy
-GOLANGCI_VERSION := v2.15.0
+GOLANGCI_VERSION := v2.16.0
 GOLANGCI := build/tools/golangci-lint-$(GOLANGCI_VERSION)
 NFPM_VERSION := v2.45.0
 NFPM := build/tools/nfpm-$(NFPM_VERSION)

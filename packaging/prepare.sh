@@ -22,7 +22,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly go_needed=1.26.6 node_needed=18
+readonly go_needed=1.27 node_needed=26
 readonly purpose=${1:-} targets=${*:2}
 
 fail() {
@@ -54,7 +54,7 @@ check_host() {
 # check_owner finds files left by an earlier "sudo make".
 check_owner() {
 	local name
-	for name in bin build build/* web/node_modules web/node_modules/.tests web/dist/*; do
+	for name in bin build build/* web/node_modules web/dist/*; do
 		[[ ! -e $name || -w $name ]] ||
 			fail "$name is owned by another user." "Run: sudo make $targets" "or: sudo chown -R $(id -un) ${PWD@Q}"
 	done
@@ -87,8 +87,6 @@ check_space() {
 missing_compiler() {
 	command -v gcc >/dev/null || echo gcc
 	[[ -e /usr/include/stdlib.h ]] || echo libc6-dev
-	command -v node >/dev/null || echo nodejs
-	command -v npm >/dev/null || echo npm
 	[[ $purpose != build ]] || return 0
 	[[ -e /usr/include/seccomp.h ]] || echo libseccomp-dev
 	command -v pkg-config >/dev/null || echo pkg-config
@@ -160,7 +158,11 @@ check_compiler() {
 	install_packages "${packages[@]}"
 }
 
+# check_node doesn't install Node.js, because Debian's is too old.
 check_node() {
+	command -v node >/dev/null && command -v npm >/dev/null ||
+		fail "node or npm not found in PATH; the web UI requires Node.js $node_needed or later." \
+			"Install it from nodejs.org/en/download and add its bin directory to PATH."
 	local version
 	version=$(node --version)
 	version=${version#v}

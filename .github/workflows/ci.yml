@@ -25,6 +25,9 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: web/package.json
       - run: make lint
 
   # Runs directly on the VM, because the tests create cgroups, loop devices and overlay mounts.
@@ -40,6 +43,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false # the gate uses root's caches
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: web/package.json
 
       - name: Prepare the runner
         run: |
@@ -63,7 +69,7 @@ jobs:
           command -v chromium || command -v google-chrome # preinstalled
 
       - name: Run the gate
-        run: sudo --set-home env "PATH=$PATH" /srv/berth/.ci/run # sudo's own PATH doesn't include setup-go's Go
+        run: sudo --set-home env "PATH=$PATH" /srv/berth/.ci/run # sudo's own PATH doesn't include Go and Node.js
 
       # Even a passing run can have logs worth reading, because the gate retries flaky tests.
       - name: Collect logs

@@ -90,7 +90,7 @@ func healthy() *machine {
 		},
 		links: map[string]string{"/proc/1/ns/mnt": "mnt:[1]", "/proc/7/ns/mnt": "mnt:[1]"},
 		answers: map[string]string{
-			"containerd --version": "containerd github.com/containerd/containerd/v2 2.4.3+unknown",
+			"containerd --version": "containerd github.com/containerd/containerd/v2 2.4.4+unknown",
 			"runc --version":       "runc version 1.5.3\nspec: 1.3.0",
 			"nvidia-ctk --version": "NVIDIA Container Toolkit CLI version 1.18.0\ncommit: abc",
 			"berthd check-gpus":    `[{"name":"nvidia-health","status":"ok","message":"no fault"}]`,

@@ -71,7 +71,7 @@ func checkSignatures(t *testing.T, header, file string) {
 		program += fmt.Sprintf("#ifdef %[1]s\n#error %[1]s has a newer version\n#endif\n"+
 			"int our_%[1]s%[2]s; static_assert(sameCall(our_%[1]s, %[1]s), \"%[1]s\");\n", name, parameters)
 	}
-	compiler := exec.CommandContext(t.Context(), "g++", "-std=c++17", "-fsyntax-only", "-include", header, "-xc++", "-")
+	compiler := exec.CommandContext(t.Context(), "g++", "-std=c++23", "-fsyntax-only", "-include", header, "-xc++", "-")
 	compiler.Stdin = strings.NewReader(program)
 	if out, err := compiler.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

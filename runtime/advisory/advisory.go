@@ -142,6 +142,12 @@ var (
 			CVEs:  []string{"CVE-2026-53488"},
 			fixed: []string{"v1.7.33", "v2.0.10", "v2.1.9", "v2.2.5", "v2.3.2"},
 		},
+		{
+			// The release notes of 2.4.4 don't say which older branches are affected.
+			CVEs:       []string{"CVE-2026-53490", "CVE-2026-156993", "CVE-2026-156994"},
+			introduced: "v2.4.0",
+			fixed:      []string{"v2.4.4"},
+		},
 	}
 
 	// Toolkit covers the NVIDIA Container Toolkit.

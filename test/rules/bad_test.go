@@ -150,8 +150,8 @@ func TestPinRule(t *testing.T) {
 	cases := []struct{ name, from, to, want string }{
 		{"as pinned", "", "", ""},
 		{"newer raft", "hashicorp/raft v1.7.3", "hashicorp/raft v1.8.0", `github.com/hashicorp/raft is "v1.8.0"`},
-		{"no bbolt", "go.etcd.io/bbolt v1.5.0", "example.org/other v1.5.0", `go.etcd.io/bbolt is ""`},
-		{"replaced", "go 1.26.6", "go 1.26.6\nreplace go.etcd.io/bbolt => example.org/bbolt v1.5.0", "go.etcd.io/bbolt is replaced"},
+		{"no bbolt", "go.etcd.io/bbolt v1.5.1", "example.org/other v1.5.1", `go.etcd.io/bbolt is ""`},
+		{"replaced", "go 1.27", "go 1.27\nreplace go.etcd.io/bbolt => example.org/bbolt v1.5.1", "go.etcd.io/bbolt is replaced"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

@@ -17,9 +17,9 @@ var pins = map[string]string{
 	"github.com/hashicorp/raft":           "v1.7.3",
 	"github.com/hashicorp/raft-boltdb/v2": "v2.3.1",
 	"github.com/hashicorp/go-metrics":     "v0.6.0",
-	"go.etcd.io/bbolt":                    "v1.5.0",
-	"github.com/NVIDIA/go-nvml":           "v0.13.4-0",
-	"mvdan.cc/sh/v3":                      "v3.10.0",
+	"go.etcd.io/bbolt":                    "v1.5.1",
+	"github.com/NVIDIA/go-nvml":           "v0.13.5-1",
+	"mvdan.cc/sh/v3":                      "v3.15.0",
 }
 
 // modFile is the part of the output of "go mod edit -json" that the pin rule needs.
