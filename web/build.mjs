@@ -19,7 +19,7 @@ const help = renderHelp();
 const helpDirectory = `help-${help.hash}`; // browsers cache it forever
 writeFileSync("src/help.gen.ts", `export const directory = "${helpDirectory}";\nexport type Topic = ${help.topics.map((topic) => JSON.stringify(topic)).join(" | ")};\n`);
 execFileSync("node_modules/.bin/openapi-typescript", ["../docs/openapi/native.json", "--output", "src/native.gen.d.ts"], { stdio: ["ignore", "ignore", "inherit"] });
-if (!watch && spawnSync("node_modules/.bin/tsc", ["--noEmit"], { stdio: "inherit" }).status !== 0) process.exit(1);
+if (!watch && spawnSync(process.execPath, ["--run", "check"], { stdio: "inherit" }).status !== 0) process.exit(1);
 
 for (const name of readdirSync("dist")) if (name !== ".gitignore") rmSync(`dist/${name}`, { recursive: true });
 mkdirSync(`dist/${helpDirectory}`);

@@ -1,11 +1,6 @@
 // Finds modules of the page that import each other, also through other modules. Imports of types count.
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, globSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-
-const filesIn = (folder) =>
-  readdirSync(folder, { withFileTypes: true }).flatMap((entry) =>
-    entry.isDirectory() ? filesIn(join(folder, entry.name)) : join(folder, entry.name),
-  );
 
 const importsOf = (file) =>
   [...readFileSync(file, "utf8").matchAll(/\b(?:from |import ?\(?)"(\.[^"]*)"/g)].flatMap(([, path]) => {
@@ -23,6 +18,6 @@ export function findCycles(folder) {
     for (const next of importsOf(file)) visit(next, [...path, file]);
     done.add(file);
   }
-  for (const file of filesIn(folder)) if (/\.tsx?$/.test(file)) visit(file, []);
+  for (const file of globSync(`${folder}/**/*.{ts,tsx}`)) visit(file, []);
   return cycles;
 }

@@ -1,6 +1,6 @@
 // Renders the docs for the Help screen, so that they match the server's version and work without the Internet.
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import { posix } from "node:path";
 import { Marked } from "marked";
 
@@ -8,11 +8,8 @@ const docs = "../docs";
 
 /** Returns the HTML of each page by name (such as "users/jobs"), every valid link target, and a hash of it all. */
 export function renderHelp() {
-  const folders = readdirSync(docs, { withFileTypes: true }).filter((entry) => entry.isDirectory() && entry.name !== "internals");
-  const names = ["", ...folders.map(({ name }) => name)]
-    .flatMap((folder) => readdirSync(`${docs}/${folder}`).map((file) => posix.join(folder, file)))
-    .filter((file) => file.endsWith(".md"))
-    .map((file) => file.slice(0, -".md".length));
+  const files = globSync(["*.md", "*/*.md"], { cwd: docs, exclude: ["internals/*"] });
+  const names = files.map((file) => file.slice(0, -".md".length)).sort(); // the hash depends on the order
   const topics = [...names];
   const pages = Object.fromEntries(names.map((name) => [name, render(name, names, topics)]));
   return { pages, topics, hash: createHash("sha256").update(JSON.stringify(pages)).digest("hex").slice(0, 8) };
