@@ -57,7 +57,7 @@ func TestExalsiusClientAsPublished(t *testing.T) {
 	d.jupyter("--name", "quay.io/jupyter/pytorch-notebook:cuda12-latest")
 
 	env := []string{"BERTH_URL=http://" + d.HTTP, "BERTH_KEY=" + d.Key("ada", model.RoleMember)}
-	runIn(t, dir, env, "node", "built/life.js")
+	runIn(t, dir, env, "node", "life.ts")
 }
 
 // runIn runs a program in a folder, for at most three minutes.

@@ -47,7 +47,7 @@ func newServiceLab(t *testing.T) *serviceLab {
 	need.Programs(t, conda.Program)
 	installingPrograms.Lock()
 	prefix, err := conda.Prefix(t.Context(), "../../build",
-		"python=3.13", "llama.cpp=*=cpu*", "gguf", "openai", "optuna", "mlflow-skinny", "flask", "flask-cors", "pandas", "nodejs=22")
+		"python=3.13", "llama.cpp=*=cpu*", "gguf", "openai", "optuna", "mlflow-skinny", "flask", "flask-cors", "pandas", "nodejs=26")
 	installingPrograms.Unlock()
 	if err != nil {
 		t.Fatal(err)

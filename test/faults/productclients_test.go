@@ -30,7 +30,7 @@ func TestProductClientsSurviveLeaderFailure(t *testing.T) {
 	need.Programs(t, "npm")
 	programs := []string{
 		filepath.Join(buildProductClient(t, "boltz"), "writes.js"),
-		filepath.Join(buildProductClient(t, "exalsius"), "built", "writes.js"),
+		filepath.Join(buildProductClient(t, "exalsius"), "writes.ts"),
 	}
 	tr := newFaultTest(t)
 	tr.prepare()

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { client } from './client/client.gen';
-import { describeWorkspace } from './client/sdk.gen';
-import type { DescribeWorkspaceResponse } from './client/types.gen';
+import { client } from './client/client.gen.ts';
+import { describeWorkspace } from './client/sdk.gen.ts';
+import type { DescribeWorkspaceResponse } from './client/types.gen.ts';
 
 type Workspace = DescribeWorkspaceResponse['workspace'];
 
@@ -20,12 +20,4 @@ export async function waitFor(workspace_id: string, status: Workspace['workspace
     assert.notEqual(data.workspace.workspace_status, 'FAILED', JSON.stringify(data.workspace));
     await sleep(100);
   }
-}
-
-// run ends the process with an error if the program fails.
-export function run(program: () => Promise<void>) {
-  program().catch((error) => {
-    console.error(error);
-    process.exitCode = 1;
-  });
 }
