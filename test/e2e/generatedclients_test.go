@@ -115,13 +115,13 @@ func TestGoAndTypeScriptClients(t *testing.T) {
 
 	p = d.newClientProject(key)
 	p.save("main.ts", p.example("import createClient"))
-	wantText(t, p.run(p.example("npx openapi-typescript")), "first: 1 of 4 GPUs\n")
+	wantText(t, p.run(p.example("npx --yes openapi-typescript")), "first: 1 of 4 GPUs\n")
 
 	// Logs and archives aren't JSON, which openapi-fetch assumes unless it's told otherwise.
 	p.save("files.ts", p.example("import createClient")+p.example("bodySerializer"))
 	const runFiles = `tar czf code.tar.gz package.json
-		npx tsc --strict --module nodenext files.ts
-		node files.js`
+		npx tsc --noEmit --module nodenext --types node files.ts
+		node files.ts`
 	wantText(t, p.run(runFiles), "uploaded ")
 
 	// Other tests compare the answers of a cluster in memory with the document. Here the values come from a real agent.
