@@ -15,7 +15,7 @@ import (
 type imageInput struct {
 	api.Scope
 	api.ReadOptions
-	Reference string `path:"reference" doc:"image reference, e.g. python:3.12; encode slashes as %2F"`
+	Reference string `path:"reference" doc:"image reference, e.g. python:3.14; encode slashes as %2F"`
 	Owner     string `query:"owner" doc:"image owner (default: search your images, then the workspace's, then the cluster's)"`
 	Node      string `query:"node" doc:"node ID or name (default: the first node that has the image)"`
 }

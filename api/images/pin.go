@@ -130,7 +130,7 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 }
 
 // isSavedByOtherInstance reports whether an image name was saved from inside an instance other than the caller's. Such
-// a name is only valid in that instance. Otherwise a container could save itself as python:3.12 and receive the secrets
+// a name is only valid in that instance. Otherwise a container could save itself as python:3.14 and receive the secrets
 // of its owner's next job.
 func isSavedByOtherInstance(v *api.View, name *model.ImageName) bool {
 	return name != nil && name.SavedBy != "" && name.SavedBy != v.Caller.Instance

@@ -12,7 +12,7 @@ import (
 
 type removeImageInput struct {
 	api.Scope
-	Reference string `query:"reference" required:"true" doc:"image reference, e.g. python:3.12"`
+	Reference string `query:"reference" required:"true" doc:"image reference, e.g. python:3.14"`
 	Owner     string `query:"owner" doc:"image owner (default: search your images, then the workspace's)"`
 	Node      string `query:"node" doc:"node ID or name (default: all nodes; for a cluster-wide image, the node that receives the request)"`
 }

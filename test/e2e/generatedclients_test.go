@@ -37,7 +37,7 @@ func TestPythonClient(t *testing.T) {
 
 	// The example's job only needs a shell, so the tests' image can stand in for the one that it names.
 	var image bytes.Buffer
-	if err := ociarchive.Write(&image, ociarchive.Options{Name: "python:3.12"}); err != nil {
+	if err := ociarchive.Write(&image, ociarchive.Options{Name: "python:3.14"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.Client.ImportImage(t.Context(), &image, client.ImportOptions{}, nil); err != nil {

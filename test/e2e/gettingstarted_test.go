@@ -56,7 +56,7 @@ func TestGettingStarted(t *testing.T) {
 	}
 	anna.follow("try", `berth up base --image jupyter
 berth exec --user root base -- 'python3 -m venv --system-site-packages /usr/local && chown -R jovyan /usr/local'
-berth image save base python:3.12
+berth image save base python:3.14
 berth rm base --yes --wait`)
 	bob.write("train/notes", "")
 	archive, _ := filepath.Abs("../../build/jupyter.tar") // d.jupyter has found it

@@ -61,7 +61,7 @@ var pythonProjects = []pythonProject{
 	}},
 }
 
-// newPythonDaemon starts a daemon that has the image from "make python-image", named python:3.12.
+// newPythonDaemon starts a daemon that has the image from "make python-image", named python:3.14.
 func newPythonDaemon(t *testing.T) *daemon {
 	d := newDaemon(t, "--node-cpu-milli", "8000", "--node-memory-mib", "65536", "--node-storage-mib", "204800")
 	d.Up()
@@ -80,7 +80,7 @@ func TestPythonProjects(t *testing.T) {
 	t.Parallel()
 	d := newPythonDaemon(t)
 	anna := d.newPerson("anna")
-	anna.sh("train", "berth up base --image python:3.12 && berth image save base condaforge/miniforge3")
+	anna.sh("train", "berth up base --image python:3.14 && berth image save base condaforge/miniforge3")
 	wheel := anna.must("exec", "base", "--", "printf /srv/index/humanize/*.whl").Stdout
 	anna.must("rm", "base", "--yes", "--wait")
 	for _, project := range pythonProjects {

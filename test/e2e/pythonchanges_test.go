@@ -42,7 +42,7 @@ func TestPythonChanges(t *testing.T) {
 	anna := d.newPerson("anna")
 	bob := d.newPerson("bob")
 	for _, p := range []*person{anna, bob} {
-		p.sh("train", "berth up base --image python:3.12")
+		p.sh("train", "berth up base --image python:3.14")
 		p.must("exec", "base", "--", "python", "-c", publishPackagesScript, "/srv")
 		p.must("image", "save", "base", labImage)
 		p.must("rm", "base", "--yes", "--wait")
@@ -129,7 +129,7 @@ func newLabRepo(tool labTool, owner *person, random *rand.Rand) *labRepo {
 		owner:        owner,
 		random:       random,
 		requirements: map[string]string{"alpha": "1", "beta": "1"},
-		python:       "3.12",
+		python:       "3.14",
 		data:         "first",
 		files: map[string]string{
 			"describe.py":         describeEnvironmentScript,

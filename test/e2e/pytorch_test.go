@@ -26,13 +26,13 @@ const torchProject = projectMetadata + `dependencies = ['torch', 'numpy']
 requires = ['hatchling']
 build-backend = 'hatchling.build'
 [tool.uv]
-environments = ["sys_platform == 'linux' and platform_machine == 'x86_64' and python_version == '3.12'"]
+environments = ["sys_platform == 'linux' and platform_machine == 'x86_64' and python_version == '3.14'"]
 [[tool.uv.index]]
 url = '%s'
 default = true
 `
 
-const torchBerthFile = `image: python:3.12
+const torchBerthFile = `image: python:3.14
 upload: .
 setup:
   incremental: true
@@ -89,7 +89,7 @@ func TestPyTorchEnvironment(t *testing.T) {
 	equal(t, "whether the failed setup downloaded PyTorch", failed.downloaded > largeDownload, true)
 
 	lab.writeSetup(".venv/bin/python -c 'import lab'")
-	retry := lab.run("test -d .venv/lib/python3.12/site-packages/torch")
+	retry := lab.run("test -d .venv/lib/python3.14/site-packages/torch")
 	lab.report("A retry after the last command failed", retry, install, noGoal)
 	equal(t, "setups in the retry", retry.setups, 1)
 	equal(t, "whether the retry needed only a small download", retry.downloaded < smallDownload, true)

@@ -188,7 +188,7 @@ var foreignSettings = FlagHints{
 	{"file-mounts files mounts volumes", "use upload: DIR for code, share: NAME:/PATH for datasets and results: DIR for output"},
 	{"outputs output artifacts", "use results: DIR"},
 	{"type kind", "remove it; berth run starts jobs, and berth up starts dev boxes and services"},
-	{"python nvcc image-id", "choose an image, as in image: python:3.12"},
+	{"python nvcc image-id", "choose an image, as in image: python:3.14"},
 	{"build dockerfile dockercomposefile", "push the image to a registry and use image: NAME, or install packages with setup: COMMAND"},
 	{"features init oncreatecommand updatecontentcommand postcreatecommand", "install packages with setup: COMMAND"},
 	{"initializecommand poststartcommand postattachcommand", "move the command to setup: (runs once) or to a task"},

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// minorVersions lists the Python 3 versions in order of preference. The newest ones often lack wheels.
-var minorVersions = []int{12, 11, 13, 10, 14, 9, 8, 7, 6, 15}
+// minorVersions lists the Python 3 versions in order of preference. The first is the newest one that PyTorch, JAX and
+// TensorFlow all have wheels for. TensorFlow 2.22 has none for 3.15.
+var minorVersions = []int{14, 13, 12, 11, 10, 15, 9, 8, 7, 6}
 
 var (
 	// pinnedVersion matches the version in a .python-version file.

@@ -51,15 +51,17 @@ func TestDetect(t *testing.T) {
 		files []string // names and contents
 		want  string   // image and last command
 	}{
-		{nil, "python:3.12 pip install jupyterlab"},
-		{[]string{"requirements.txt", "", toml, "[tool.ruff]", "env.yaml", "a: b"}, "python:3.12 " + exactInstall + " -r requirements.txt"},
-		{[]string{"requirements.txt", "-e .[dev]", "setup.py", ""}, "python:3.12 " + exactInstall + " -r requirements.txt"},
+		{nil, "python:3.14 pip install jupyterlab"},
+		{[]string{"requirements.txt", "", toml, "[tool.ruff]", "env.yaml", "a: b"}, "python:3.14 " + exactInstall + " -r requirements.txt"},
+		{[]string{"requirements.txt", "-e .[dev]", "setup.py", ""}, "python:3.14 " + exactInstall + " -r requirements.txt"},
 		{[]string{"requirements.txt", "-e ./lib", "setup.py", "python_requires='>=3.7, <3.11',"}, "python:3.10 uv pip install -e ."},
 		{[]string{"uv.lock", "", "environment.yml", conda, ".python-version", "3.11.9; rm x"}, "python:3.11.9 uv sync --compile-bytecode"},
-		{[]string{toml, "[project]\nrequires-python = '>=3.13'"}, "python:3.13 uv sync --compile-bytecode"},
+		{[]string{toml, "[project]\nrequires-python = '>=3.11'"}, "python:3.14 uv sync --compile-bytecode"},
+		{[]string{toml, "[project]\nrequires-python = '>=3.11, <3.14'"}, "python:3.13 uv sync --compile-bytecode"},
+		{[]string{toml, "[project]\nrequires-python = '>=3.15'"}, "python:3.15 uv sync --compile-bytecode"},
 		{[]string{toml, "[project]\nrequires-python = '~=3.10.2'\n[tool.uv]", "setup.py", ""}, "python:3.10 uv sync --compile-bytecode"},
 		{[]string{toml, "[tool.poetry.dependencies]\npython = '~3.9 || 3.11.*'"}, "python:3.11 poetry install --no-root"},
-		{[]string{toml, "[project]\nname = 'My-Lab'", "poetry.lock", "", "src/my_lab/a.py", ""}, "python:3.12 poetry install"},
+		{[]string{toml, "[project]\nname = 'My-Lab'", "poetry.lock", "", "src/my_lab/a.py", ""}, "python:3.14 poetry install"},
 		{[]string{"environment.yaml", conda, "setup.py", ""}, "condaforge/miniforge3 python -m pip install -e ."},
 	} {
 		if f := detect(t, c.files...); f.Image+" "+f.Setup.Commands[len(f.Setup.Commands)-1] != c.want {
@@ -193,12 +195,12 @@ if log:
 	}
 
 	f = detect(t, "fit.py", "import numpy")
-	if f.Image != "python:3.12" || !slices.Equal(f.Missing, []string{"numpy"}) {
+	if f.Image != "python:3.14" || !slices.Equal(f.Missing, []string{"numpy"}) {
 		t.Errorf("without PyTorch or a main script: image %s, missing %q", f.Image, f.Missing)
 	}
 
 	f = detect(t, "train.py", "import torch, wandb", "requirements.txt", "torch")
-	if f.Image != "python:3.12" || f.Missing != nil {
+	if f.Image != "python:3.14" || f.Missing != nil {
 		t.Errorf("with requirements: image %s, missing %q", f.Image, f.Missing)
 	}
 }

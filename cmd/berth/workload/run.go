@@ -214,7 +214,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	return r.submit(ctx, a, cl)
 }
 
-// randomName returns a new name for a job, such as python-k3tq for the image python:3.12.
+// randomName returns a new name for a job, such as python-k3tq for the image python:3.14.
 func (r *runFlags) randomName() string {
 	// Use the name of berth.yaml's directory, or else the image's name without its digest and tag.
 	image := cmp.Or(r.request.Image, "job")

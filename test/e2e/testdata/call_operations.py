@@ -63,7 +63,7 @@ call("set-registry", "registry.test", body={"username": "anna", "password": "sec
 key = call("create-key", body={"name": "other", "user": "anna"}).id
 call("create-join-token", body={})
 call("create-login-code")
-call("create-template", body={"name": "mine", "image": "python:3.12"})
+call("create-template", body={"name": "mine", "image": "python:3.14"})
 call("withdraw-image", "sha256:" + "0" * 64, body={"message": "test"})
 call("add-notification-target", body={"url": "https://hooks.test/berth"})
 reservation = call("create-reservation", body={"gpu_count": 1, "duration_seconds": 3600, "user": "anna"}).id
@@ -93,7 +93,7 @@ call("restore-snapshot", dry_run=True, body=call("save-snapshot"))
 # Each line of newline-delimited JSON has a model.
 ledger = call("export-ledger").splitlines()
 assert [models.LedgerEntry.from_dict(json.loads(line)) for line in ledger]
-pull = call("pull-image", body={"reference": "python:3.12"}).splitlines()
+pull = call("pull-image", body={"reference": "python:3.14"}).splitlines()
 assert [models.NodePullEvent.from_dict(json.loads(line)) for line in pull]
 
 # Call every other GET for which there is an object. A path parameter's value depends on the segment before it.
@@ -101,7 +101,7 @@ objects = {
     "audit": 1,
     "devices": gpu,
     "events": first("list-events").id,
-    "images": "python:3.12",
+    "images": "python:3.14",
     "instances": "train",
     "keys": key,
     "members": "anna",

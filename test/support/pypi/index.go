@@ -30,7 +30,14 @@ func Wheels(t *testing.T, python string, packages ...string) string {
 		t.Fatal(err)
 	}
 
-	dir, err := installed.Once(filepath.Join(cache, "berth", "wheels"), packages, func(dir string) error {
+	// Each minor version of Python needs its own wheels. The tag looks like "cpython-314".
+	tag, err := exec.CommandContext(t.Context(), python, "-c", "import sys; print(sys.implementation.cache_tag)").Output()
+	if err != nil {
+		t.Fatalf("get the version of %s: %v", python, err)
+	}
+	key := append([]string{strings.TrimSpace(string(tag))}, packages...)
+
+	dir, err := installed.Once(filepath.Join(cache, "berth", "wheels"), key, func(dir string) error {
 		args := []string{"-m", "pip", "download", "--no-cache-dir", "--only-binary=:all:", "--dest", dir}
 		out, err := exec.CommandContext(t.Context(), python, append(args, packages...)...).CombinedOutput()
 		if err != nil {

@@ -48,7 +48,7 @@ var pythonHook string
 
 // python stands in for the python and condaforge/miniforge3 images.
 var python = image{
-	name:    "python:3.12",
+	name:    "python:3.14",
 	options: []string{"--include=gcc,libc6-dev", "--customize-hook=" + pythonHook},
 	config:  v1.Config{Cmd: []string{"bash"}, Env: []string{"PATH=/opt/conda/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}},
 }

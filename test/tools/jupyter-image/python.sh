@@ -6,11 +6,12 @@ cp "$(command -v micromamba)" /etc/ssl/certs/ca-certificates.crt "$1/build"
 chroot "$1" env HOME=/build bash -eu <<'CHROOT'
 export {SSL_CERT_FILE,CURL_CA_BUNDLE,REQUESTS_CA_BUNDLE,MAMBA_SSL_VERIFY}=/build/ca-certificates.crt
 create() { /build/micromamba create --yes --quiet --override-channels --channel conda-forge "$@"; }
-create --root-prefix /build/tools --prefix /opt/conda python=3.12 pip conda python-uv poetry jupyterlab
+# The version is the default of berth init. Since Python 3.13, pip no longer brings wheel, which the repacking needs.
+create --root-prefix /build/tools --prefix /opt/conda python=3.14 pip wheel conda python-uv poetry jupyterlab
 # The channel has a different Python version, so tests can tell a project's Python from the image's.
 create --root-prefix /build/channel --prefix /build/python --no-pyc python=3.11 pip ipykernel hatchling editables poetry-core humanize
 # The channel also has pixi, which a setup installs, and the image's Python version, which a project can switch to.
-create --root-prefix /build/channel --prefix /build/more --no-pyc python=3.12 pip ipykernel pixi
+create --root-prefix /build/channel --prefix /build/more --no-pyc python=3.14 pip ipykernel pixi
 # uv can't download another version of Python offline, but it finds one in PATH.
 create --root-prefix /build/channel --prefix /opt/python3.11 --no-pyc --always-copy python=3.11
 ln -s /opt/python3.11/bin/python3.11 /usr/local/bin
@@ -45,7 +46,7 @@ def publish(dist, tag):
 for dist in distributions(path=["/build/python/lib/python3.11/site-packages"]):
     if any(file.suffix == ".so" for file in dist.files or []):
         publish(dist, "cp311-none-any")
-        publish(distribution(dist.name), "cp312-none-any")
+        publish(distribution(dist.name), "cp314-none-any")
     else:
         publish(dist, "py3-none-any")
 
