@@ -7,8 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"berth/test/support/conda"
-	"berth/test/support/need"
+	"berth/test/support/pypi"
 	"berth/test/support/tier"
 )
 
@@ -80,14 +79,13 @@ func TestLinksDontFillDisk(t *testing.T) {
 
 func TestRealLibraryDownloadsOnlyWhatShareLacks(t *testing.T) {
 	tier.Full(t, "training")
-	need.Programs(t, conda.Program)
-	prefix, err := conda.Prefix(t.Context(), "../../build", "python=3.12", "huggingface_hub")
-	check(t, err)
+	bin := pypi.Bin(t, "../../build", "huggingface_hub==2.10.0")
 	unsetVariables(t)
+	t.Setenv("HF_HUB_ETAG_TIMEOUT", "60") // an inherited value can be too large for the library's HTTP client
 	t.Setenv("HOME", t.TempDir())
 	download := func(model, revision, want string, env ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), prefix+"/bin/python", "testdata/download.py", model, revision)
+		cmd := exec.CommandContext(t.Context(), bin+"/python", "testdata/download.py", model, revision)
 		cmd.Env, cmd.Stderr = append(os.Environ(), env...), t.Output()
 		if got, err := cmd.Output(); err != nil || string(got) != want {
 			t.Fatalf("%s at %s: got %q, %v, want %q", model, revision, got, err, want)

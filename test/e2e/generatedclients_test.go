@@ -26,7 +26,7 @@ func TestPythonClient(t *testing.T) {
 	tier.Full(t, "clients")
 	need.Programs(t, conda.Program, "curl")
 	t.Parallel()
-	python, err := conda.Prefix(t.Context(), "../../build", "python=3.12")
+	python, err := conda.Prefix(t.Context(), "../../build", conda.LatestPython)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ func TestPikarcSDK(t *testing.T) {
 	example := func(text string) string { return guide.Example(t, "../../docs/reference/other-clients.md", text) }
 
 	install, exports, _ := strings.Cut(example("pip install pikarc"), "\n")
-	bin := pypi.Bin(t, "../../build", strings.TrimPrefix(install, "pip install "), "httpx==0.28.1")
+	bin := pypi.Bin(t, "../../build", strings.TrimPrefix(install, "pip install "), "httpx==0.29.0")
 
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/pikarc")); err != nil {

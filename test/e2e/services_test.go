@@ -46,8 +46,9 @@ func newServiceLab(t *testing.T) *serviceLab {
 	t.Helper()
 	need.Programs(t, conda.Program)
 	installingPrograms.Lock()
-	prefix, err := conda.Prefix(t.Context(), "../../build",
-		"python=3.13", "llama.cpp=*=cpu*", "gguf", "openai", "optuna", "mlflow-skinny", "flask", "flask-cors", "pandas", "nodejs=26")
+	// conda-forge has no pandas or MLflow for the latest Python yet.
+	prefix, err := conda.Prefix(t.Context(), "../../build", conda.FallbackPython,
+		"llama.cpp=*=cpu*", "gguf", "openai", "optuna", "mlflow-skinny", "flask", "flask-cors", "pandas", "nodejs=26")
 	installingPrograms.Unlock()
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 // trainerPackages come from PyPI, on top of torchPackages, because conda-forge lacks these versions. Keras writes
 // TensorBoard's files with tensorboardX.
 var trainerPackages = []string{
-	"transformers==5.27.1", "datasets==5.2.0", "keras==3.16.0", "tensorboard==2.22.0", "tensorboardX==2.6.5",
+	"transformers==5.27.1", "datasets==5.3.0", "keras==3.16.0", "tensorboard==2.22.0", "tensorboardX==2.6.5",
 }
 
 // pretrainedModel is the model that the Hugging Face scripts load. Its weights take 88 MB.
@@ -65,7 +65,12 @@ import sys, huggingface_hub
 files = ["config.json", "model.safetensors", "tokenizer*.json", "special_tokens_map.json", "vocab.txt"]
 huggingface_hub.snapshot_download(sys.argv[1], cache_dir=sys.argv[2], allow_patterns=files)
 `
-	if out, err := l.python("-c", script, pretrainedModel, cache).CombinedOutput(); err != nil {
+	cmd := l.python("-c", script, pretrainedModel, cache)
+
+	// An inherited timeout can be too large for the library's HTTP client.
+	cmd.Env = append(cmd.Env, "HF_HUB_ETAG_TIMEOUT=600")
+
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("download %s: %w\n%s", pretrainedModel, err, out)
 	}
 	return nil

@@ -14,6 +14,14 @@ import (
 // Program is the command that installs the packages. Tests should require it with need.Programs.
 const Program = "micromamba"
 
+const (
+	// LatestPython is the package for the latest release of Python. Tests use it wherever their libraries allow.
+	LatestPython = "python=3.15"
+
+	// FallbackPython is for libraries that have no build for LatestPython yet. Keep .python-version the same.
+	FallbackPython = "python=3.14"
+)
+
 // Prefix installs packages, such as "openmpi=5", and their dependencies into a conda environment under dir, and returns
 // the environment's absolute path. Only the first call downloads them. The path is baked into the installed files, so a
 // container must mount the environment at the same path.

@@ -14,14 +14,14 @@ import (
 	"berth/test/support/need"
 )
 
-// Bin returns the bin directory of a Python 3.12 virtual environment under dir. The environment contains the given
-// packages, such as "pikarc==0.1.2", and their dependencies. Only the first call downloads them.
+// Bin returns the bin directory of a virtual environment under dir, with the latest Python. The environment contains
+// the given packages, such as "pikarc==0.1.2", and their dependencies. Only the first call downloads them.
 func Bin(t *testing.T, dir string, packages ...string) string {
 	t.Helper()
 	need.Programs(t, conda.Program)
 
 	// Get Python from conda, because Debian 12 has Python 3.11, which is too old for some of the packages under test.
-	python, err := conda.Prefix(t.Context(), dir, "python=3.12")
+	python, err := conda.Prefix(t.Context(), dir, conda.LatestPython)
 	if err != nil {
 		t.Fatal(err)
 	}
