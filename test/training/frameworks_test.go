@@ -10,7 +10,8 @@ import (
 
 // Environments of conda-forge. The image has Debian's Open MPI 4 and PyTorch 1.13.
 var (
-	torchPackages = []string{"openmpi=5", "mpi4py", "pytorch-cpu=2.13", "nomkl", "accelerate=1.13", "lightning=2.6"}
+	// conda-forge has this PyTorch only for Python 3.13, with MKL. PyPI's build needs 3 GiB of CUDA libraries.
+	torchPackages = []string{"python=3.13", "openmpi=5", "mpi4py", "pytorch-cpu=2.14", "accelerate=1.13", "lightning=2.6"}
 	rayPackages   = []string{"ray-default=2.54"}
 )
 
