@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// Environments of conda-forge. The image has Debian's Open MPI 4 and PyTorch 1.13.
-var (
-	// conda-forge has this PyTorch only for Python 3.13, with MKL. PyPI's build needs 3 GiB of CUDA libraries.
-	torchPackages = []string{"python=3.13", "openmpi=5", "mpi4py", "pytorch-cpu=2.14", "accelerate=1.13", "lightning=2.6"}
-	rayPackages   = []string{"ray-default=2.54"}
-)
+// torchPackages come from conda-forge, which has this PyTorch only for Python 3.13. PyPI's build needs 3 GiB of CUDA
+// libraries. The image has Debian's Open MPI 4 and PyTorch 1.13.
+var torchPackages = []string{"python=3.13", "openmpi=5", "mpi4py", "pytorch-cpu=2.14", "accelerate=1.13", "lightning=2.6"}
+
+// rayPackage comes from PyPI, because conda-forge lacks this version. It has no wheel for Python 3.15.
+const rayPackage = "ray[default]==2.61.0"
 
 // testMPI checks that mpirun in member 0 starts a process for each GPU of both members, also with fewer cores than GPUs,
 // and that member 1 ends with it. Each rank must be able to use all cores of its member.

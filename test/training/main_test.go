@@ -14,6 +14,7 @@ import (
 	"berth/test/support/conda"
 	"berth/test/support/hosts"
 	"berth/test/support/need"
+	"berth/test/support/pypi"
 	"berth/test/support/tier"
 	"berth/test/support/torch"
 )
@@ -38,7 +39,7 @@ type lab struct {
 	rack    *hosts.Rack
 	scratch string // directory of the share on this machine
 
-	torchFlags, rayFlags []string // give a job the programs of torchPackages and rayPackages
+	torchFlags, rayFlags []string // give a job the programs of torchPackages and rayPackage
 
 	// trainerFlags are like torchFlags, but add trainerPackages and the pretrained model.
 	trainerFlags []string
@@ -69,7 +70,8 @@ func newLab(t *testing.T) *lab {
 	l.must(err)
 	l.scratch, err = rack.AddShare(ctx, "scratch")
 	l.must(err)
-	l.torchFlags, l.rayFlags = l.sharePackages("torch", torchPackages), l.sharePackages("ray", rayPackages)
+	l.torchFlags = l.sharePackages("torch", torchPackages)
+	l.shareRay()
 	l.shareTrainers()
 	l.must(rack.FormCluster(ctx, 1))
 	l.must(rack.WaitNodes(ctx, len(rack.Hosts)))
@@ -88,8 +90,25 @@ func (l *lab) sharePackages(share string, packages []string) []string {
 	return []string{"--share", share + ":" + prefix, "--env", "PATH=" + prefix + "/bin:/usr/bin:/bin"}
 }
 
-// shareCount is the number of shares on each host: scratch, torch, ray, trainers and models.
-const shareCount = 5
+// shareRay offers a virtual environment with rayPackage and the Python that it links to as shares, and sets l.rayFlags.
+func (l *lab) shareRay() {
+	l.Helper()
+	python, err := conda.Prefix(l.Context(), buildDir, conda.FallbackPython)
+	l.must(err)
+	l.must(l.rack.AddReadOnlyShare("python", python))
+
+	venv := pypi.Venv(l.T, buildDir, python, rayPackage)
+	l.must(l.rack.AddReadOnlyShare("ray", venv))
+
+	l.rayFlags = []string{
+		"--share", "python:" + python,
+		"--share", "ray:" + venv,
+		"--env", "PATH=" + venv + "/bin:/usr/bin:/bin",
+	}
+}
+
+// shareCount is the number of shares on each host: scratch, torch, python, ray, trainers and models.
+const shareCount = 6
 
 // acceptShares fails until all hosts offer all shares. A worker may report its shares after the acceptance of its GPUs.
 func (l *lab) acceptShares(ctx context.Context) error {

@@ -30,6 +30,13 @@ func Bin(t *testing.T, dir string, packages ...string) string {
 	return filepath.Join(venv, "bin")
 }
 
+// Venv returns a virtual environment under dir that has the given packages, and links to the Python of a conda
+// environment. The modules are compiled, so they also load quickly from a read-only mount.
+func Venv(t *testing.T, dir, prefix string, packages ...string) string {
+	t.Helper()
+	return install(t, dir, prefix, nil, packages)
+}
+
 // Additions installs packages for the Python of a conda environment, without changing the environment or installing
 // what it already has. It returns the directory to put in PYTHONPATH.
 func Additions(t *testing.T, dir, prefix string, packages ...string) string {
