@@ -59,14 +59,16 @@ const (
 
 // returnWebSocket returns a route option that documents an upgrade to a WebSocket.
 func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
-	// Calling SchemaOf adds the message types to the OpenAPI document.
-	api.SchemaOf[process.ExecSpec](r)
-	api.SchemaOf[stream.End](r)
+	// OpenAPI has no place for WebSocket messages, and huma leaves out the schemas that nothing refers to.
+	messages := []*huma.Schema{api.SchemaOf[process.ExecSpec](r), api.SchemaOf[stream.End](r)}
 
 	return func(op *huma.Operation) {
 		op.DefaultStatus = http.StatusSwitchingProtocols
 		op.Description = description
-		op.Responses["101"] = &huma.Response{Description: "WebSocket connection (RFC 6455)"}
+		op.Responses["101"] = &huma.Response{
+			Description: "WebSocket connection (RFC 6455)",
+			Extensions:  map[string]any{"x-messages": messages},
+		}
 	}
 }
 
