@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -63,11 +64,15 @@ func withHint(err *UsageError, hint string) *UsageError {
 	return err.Advise("%s%s", strings.ToUpper(hint[:1]), hint[1:])
 }
 
-// isParseError reports whether err comes from the standard library's number or duration parsers. Their messages
-// mention Go functions, so users shouldn't see them.
+// isParseError reports whether err comes from the number or duration parsers of pflag or the standard library. Their
+// messages leave out the value or mention Go functions, so users shouldn't see them.
 func isParseError(err error) bool {
-	var number *strconv.NumError
-	return errors.As(err, &number) || strings.HasPrefix(err.Error(), "time: ")
+	if _, isNumber := errors.AsType[*strconv.NumError](err); isNumber {
+		return true
+	}
+
+	prefixes := []string{"time: ", "must be a duration like", "must be an integer", "must be a number", "must be true or false"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(err.Error(), prefix) })
 }
 
 // expectedByFlagType describes the values that a flag accepts, keyed by pflag's name for its type.
