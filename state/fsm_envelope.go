@@ -45,8 +45,8 @@ type Caller struct {
 // request, that's the secret from the original request.
 type SecretProposer func(cmd Command, secret string) (Result, string, error)
 
-// Encode returns the log entry for a command. It fails with CodeInvalid if the entry can't be decoded again, because
-// such an entry would stop every server once it was in the log.
+// Encode returns the log entry for a command. It fails with CodeInvalid if the command can't be encoded, or
+// decoded again: such an entry would stop every server once it was in the log.
 func Encode(cmd Command, by Caller, at time.Time) ([]byte, error) {
 	return encodeEntry(typeOf(cmd), cmd, by, at)
 }
@@ -55,7 +55,7 @@ func Encode(cmd Command, by Caller, at time.Time) ([]byte, error) {
 func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 	body, err := memdb.Marshal(cmd)
 	if err != nil {
-		return nil, fmt.Errorf("encode %T: %w", cmd, err)
+		return nil, unencodable(err)
 	}
 
 	payload, err := memdb.Marshal(Envelope{Type: t, At: at.UnixMicro(), Caller: by, Body: body})
@@ -70,9 +70,14 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok {
 			err = newer.Cause
 		}
-		return nil, model.Errorf(model.CodeInvalid, "can't encode the request for the Raft log: %v", err)
+		return nil, unencodable(err)
 	}
 	return entry, nil
+}
+
+// unencodable is the error for a command with a value that the log can't hold, such as a year after 9999.
+func unencodable(cause error) error {
+	return model.Errorf(model.CodeInvalid, "can't encode the request for the Raft log: %v", cause)
 }
 
 // Decode returns an entry's command and caller. Servers also use this encoding to forward commands to each other.
