@@ -84,6 +84,9 @@ linters:
       - linters: [gocritic]
         text: ^initClause
         path: _test\.go$
+      # S2 is deprecated, but it's part of the format of resumable streams, and memdb needs its dictionaries.
+      - linters: [staticcheck]
+        text: "^SA1019: .*compress/s2"
 
 issues:
   max-issues-per-linter: 0

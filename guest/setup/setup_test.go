@@ -74,19 +74,19 @@ func shell(t *testing.T, dir, script string) string {
 
 func TestInputs(t *testing.T) {
 	for script, change := range map[string]files{
-		"read x <deps.txt || true":                   {"deps.txt": "jax"},
-		": <lib/a.c":                                 {"lib/a.c": "b"},
-		": lib/*.c":                                  {"lib/b.c": ""},
-		"cd lib; ln -s $PWD/*.c ~":                   {"lib/b.c": ""},
-		"cp -r lib ~":                                {"lib/empty": "filled"},
-		"ln deps.txt hard":                           {"deps.txt": "jax"},
-		"mv lib src":                                 {"lib/b.c": ""},
-		"mv lib x; mv other lib; mv x other":         {"lib/a.c": "b"},
-		"rm deps.txt":                                {"deps.txt": "-"},
-		"echo 1 >made.lock":                          {"made.lock": "2"},
-		"if [ -f extras ]; then false; fi":           {"extras": ""},
-		"true":                                       {"uv.toml": ""},
-		"cp deps.txt ~; touch -a -d @1 deps.txt":     {"deps.txt": "jax"},
+		"read x <deps.txt || true":               {"deps.txt": "jax"},
+		": <lib/a.c":                             {"lib/a.c": "b"},
+		": lib/*.c":                              {"lib/b.c": ""},
+		"cd lib; ln -s $PWD/*.c ~":               {"lib/b.c": ""},
+		"cp -r lib ~":                            {"lib/empty": "filled"},
+		"ln deps.txt hard":                       {"deps.txt": "jax"},
+		"mv lib src":                             {"lib/b.c": ""},
+		"mv lib x; mv other lib; mv x other":     {"lib/a.c": "b"},
+		"rm deps.txt":                            {"deps.txt": "-"},
+		"echo 1 >made.lock":                      {"made.lock": "2"},
+		"if [ -f extras ]; then false; fi":       {"extras": ""},
+		"true":                                   {"uv.toml": ""},
+		"cp deps.txt ~; touch -a -d @1 deps.txt": {"deps.txt": "jax"},
 		"# named by a pattern, without being listed": {"data/x/y.csv": ""},
 	} {
 		b := newBuild(t, t.TempDir(), script)
