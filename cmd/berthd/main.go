@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"berth/daemon/config"
+	"berth/internal/flaghelp"
 	"berth/internal/heap"
 	"berth/internal/message"
 )
@@ -69,6 +70,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 		healthCheckCommand(),
 		healthCheckChildCommand(),
 	)
+	flaghelp.Shorten(root)
 	return root
 }
 

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+
+	"berth/internal/flaghelp"
 )
 
 //go:embed SKILL.md
@@ -34,6 +36,7 @@ func setHelp(root *cobra.Command, sections []section) {
 			writeShortHelp(c.OutOrStdout(), c)
 		}
 	})
+	flaghelp.Shorten(root)
 }
 
 // writeOverview writes the output of berth --help. It describes each command in the first section, and lists only the
