@@ -107,25 +107,18 @@ func offeredCores() cpuset.CPUSet {
 // coresPath returns the host path of the file that lists a container's cores.
 func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.coresDir(), id) }
 
+// cgroupMountPoint is where a container sees its own cgroup.
+const cgroupMountPoint = "/sys/fs/cgroup"
+
 // cgroupInfoMounts returns the mounts that let processes discover their container's limits. The container has a cgroup
 // namespace, so the root of the cgroup filesystem is its own cgroup.
 func (r *Runtime) cgroupInfoMounts(spec runtime.Spec) []specs.Mount {
-	kernelMount := func(kind string) specs.Mount {
-		return specs.Mount{
-			Source:      kind,
-			Destination: "/sys/fs/cgroup",
-			Type:        kind,
-			Options:     []string{"ro", "nosuid", "noexec", "nodev"},
-		}
-	}
-
-	var mounts []specs.Mount
-	if !r.cgroups.Unified {
-		// runc mounts the controllers in a tmpfs, but only makes it read-only if the spec has a tmpfs at this path.
-		mounts = append(mounts, kernelMount("tmpfs"))
-	}
-
-	mounts = append(mounts, kernelMount("cgroup"))
+	mounts := []specs.Mount{{
+		Source:      "cgroup",
+		Destination: cgroupMountPoint,
+		Type:        "cgroup",
+		Options:     []string{"ro", "nosuid", "noexec", "nodev"},
+	}}
 	if spec.OwnCores {
 		mounts = append(mounts, specs.Mount{
 			Source:      r.coresPath(spec.ID),
