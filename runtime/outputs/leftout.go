@@ -150,7 +150,7 @@ func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
 			return !holdsOthersModels(name), nil
 		}
 
-		if modelLikelihood(name, info) == surelyModel && !changedAt(info).Before(v.Since) {
+		if modelLikelihood(name, info) == surelyModel && v.isNew(name, info) {
 			dir := path.Dir(name)
 			skipped[dir] = true
 			dirs = append(dirs, v.measure(dir, dir))
@@ -185,7 +185,7 @@ func (v *volume) noteIgnored(name string) {
 	}
 
 	isWork := info.Size() >= minFileBytes || modelLikelihood(base, info) == surelyModel
-	if info.IsDir() || (isWork && !changedAt(info).Before(v.Since)) {
+	if info.IsDir() || (isWork && v.isNew(name, info)) {
 		v.hidden[name] = true
 	}
 }

@@ -120,7 +120,7 @@ func (v *volume) eachOutput(source, top string, budget *int, visit func(string, 
 
 // isOutput reports whether the job created or changed a file in source, and a copy of source would have a use for it.
 func (v *volume) isOutput(source, name string, info fs.FileInfo) bool {
-	if !isLinkable(info) || changedAt(info).Before(v.Since) {
+	if !isLinkable(info) || !v.isNew(name, info) {
 		return false
 	}
 	if info.Mode().IsRegular() {
@@ -129,6 +129,16 @@ func (v *volume) isOutput(source, name string, info fs.FileInfo) bool {
 
 	target, err := v.portableTarget(source, name)
 	return err == nil && archive.IsInside(strings.TrimPrefix(name, source+"/"), target)
+}
+
+// isNew reports whether the job created or changed a file.
+func (v *volume) isNew(name string, info fs.FileInfo) bool {
+	// Away from the job's own directories, a file with an old modification time is one of the image's after chown or
+	// chmod, or is part of an unpacked download.
+	if isWithin(name, rootLayer) && info.ModTime().Before(v.Since) && !isWithin(v.Job.pathOf(name), v.Job.WorkDir) {
+		return false
+	}
+	return !changedAt(info).Before(v.Since)
 }
 
 // changedAt returns a file's ctime. Unlike the modification time, it's new after tar, cp -p and mv.
