@@ -118,7 +118,10 @@ func (v *volume) searchRootLayer(source string) (found []entry) {
 		}
 		queue = append(queue, later...)
 	}
-	return slices.DeleteFunc(found, func(e entry) bool { return v.isScratch(e.name) })
+
+	// An entry that's too large or too deep to search only counts if it showed some outputs, or never had its turn.
+	hadTurns := v.budget > 0
+	return slices.DeleteFunc(found, func(e entry) bool { return v.isScratch(e.name) || (hadTurns && e.files == 0) })
 }
 
 // isScratch reports whether a name in the root layer is in /tmp or a system directory, and the job doesn't work there.
