@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -63,46 +62,6 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 	defer conn.Close()
 	g.forward(w, r, &inst.Spec.Ports[0], conn, mount)
 	return nil
-}
-
-// portUse says how a request to one of an instance's ports counts toward its idle timeout.
-func portUse(r *http.Request, inst *model.Instance) model.PortUse {
-	var more []string
-	if p := inst.Spec.Probe; p != nil && p.HTTPPath != "/" {
-		more = append(more, p.HTTPPath)
-	}
-	if len(inst.Spec.Models) > 0 || !inst.Spec.IsService() { // chat UIs keep asking for the list
-		more = append(more, modelLists...)
-	}
-	body, isRead := r.Body.(*heldBody)
-	isSubscription := r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream")
-	switch {
-	case polling.IsPoll(r, more...), isRead && polling.IsRPCPing(body.data):
-		return model.PortPoll
-	case isWebSocket(r):
-		return model.PortWebSocket
-	case isSubscription && r.Header.Get("Last-Event-Id")+r.Header.Get("Mcp-Session-Id") != "": // clients reconnect on their own
-		return model.PortStream
-	case isSubscription:
-		return model.PortEvents
-	}
-	return model.PortRequest
-}
-
-// forward sends a request over conn, and copies the response.
-func (g *Gate) forward(w http.ResponseWriter, r *http.Request, port *model.Port, conn net.Conn, mount string) {
-	transport := newContainerTransport(func(context.Context, string, string) (net.Conn, error) { return conn, nil })
-	transport.DisableKeepAlives = true
-	proxy := g.webAppProxy(r, "localhost", port, transport)
-	proxy.ErrorHandler = func(w http.ResponseWriter, r *http.Request, err error) {
-		g.refuseVisitor(w, r, webAppName{}, &FinalError{http.StatusBadGateway,
-			model.Errorf(model.CodeUnavailable, "the service received the request but sent no usable response: %v", err)})
-	}
-	if mount != "" {
-		confineToMount(proxy, r, mount)
-	}
-	_ = http.NewResponseController(w).EnableFullDuplex()
-	proxy.ServeHTTP(w, r)
 }
 
 // heldRequest is a request that has no connection to its service yet.
@@ -267,26 +226,3 @@ type FinalError struct {
 
 func (e *FinalError) Error() string { return e.Err.Error() }
 func (e *FinalError) Unwrap() error { return e.Err }
-
-// ServiceInfo returns the URLs of a service, or nil for any other instance.
-func (g *Gate) ServiceInfo(ctx context.Context, v state.View, inst *model.Instance) *model.ServiceInfo {
-	w := v.Workspace(inst.Workspace)
-	if !inst.Spec.IsService() || w == nil {
-		return nil
-	}
-	base, name := g.config.PublicURL.String(), inst.Name
-	if g.hasLocalWebApps(ctx) {
-		base = g.config.LocalURL.String()
-	}
-	if !w.IsDefault {
-		base += "/w/" + w.Slug
-	}
-	if inst.IsNamesake {
-		name = inst.ID
-	}
-	info := &model.ServiceInfo{URL: base + model.ServicesPath + "/" + name}
-	if len(inst.Spec.Models) > 0 {
-		info.ModelsURL = base + model.ModelsPath + "/v1"
-	}
-	return info
-}

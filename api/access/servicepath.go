@@ -1,12 +1,9 @@
 package access
 
 import (
-	"errors"
-	"maps"
+	"context"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
-	"path"
 	"slices"
 	"strings"
 
@@ -142,37 +139,25 @@ func (g *Gate) enterService(w http.ResponseWriter, r *http.Request, inst *model.
 	return g.callService(w, r, inst, mount)
 }
 
-// confineToMount keeps the response to r from acting as berth: it can't run scripts, set cookies or ask for a password.
-// Clients follow redirects with their API key, so a redirect can't leave the mount path either.
-func confineToMount(proxy *httputil.ReverseProxy, r *http.Request, mount string) {
-	rewrite := proxy.Rewrite
-	proxy.Rewrite = func(p *httputil.ProxyRequest) {
-		rewrite(p)
-		p.Out.Host = "" // servers such as Ollama and MLflow accept only localhost by default
-	}
-	proxy.ModifyResponse = func(res *http.Response) error {
-		h := res.Header
-		cleanWebAppResponse(h)
-		maps.DeleteFunc(h, func(name string, _ []string) bool {
-			return name == "Set-Cookie" || name == "Www-Authenticate" || name == "Refresh" || strings.HasPrefix(name, "Access-Control-")
-		})
-		h.Set("Content-Security-Policy", "sandbox")
-		h.Set("X-Content-Type-Options", "nosniff")
-		h.Set("Cache-Control", "no-store")
-		if h["Location"] == nil {
-			return nil
-		}
-		to, err := res.Location()
-		if err != nil || to.Host != res.Request.URL.Host && to.Host != r.Host {
-			return errForeignRedirect
-		}
-		inside := url.URL{Path: mount + strings.TrimSuffix(path.Clean("/"+to.Path), "/"), RawQuery: to.RawQuery}
-		if strings.HasSuffix(to.Path, "/") {
-			inside.Path += "/"
-		}
-		h.Set("Location", inside.String())
+// ServiceInfo returns the URLs of a service, or nil for any other instance.
+func (g *Gate) ServiceInfo(ctx context.Context, v state.View, inst *model.Instance) *model.ServiceInfo {
+	w := v.Workspace(inst.Workspace)
+	if !inst.Spec.IsService() || w == nil {
 		return nil
 	}
+	base, name := g.config.PublicURL.String(), inst.Name
+	if g.hasLocalWebApps(ctx) {
+		base = g.config.LocalURL.String()
+	}
+	if !w.IsDefault {
+		base += "/w/" + w.Slug
+	}
+	if inst.IsNamesake {
+		name = inst.ID
+	}
+	info := &model.ServiceInfo{URL: base + model.ServicesPath + "/" + name}
+	if len(inst.Spec.Models) > 0 {
+		info.ModelsURL = base + model.ModelsPath + "/v1"
+	}
+	return info
 }
-
-var errForeignRedirect = errors.New("it redirects to another host, which could receive your API key")
