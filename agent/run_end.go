@@ -115,7 +115,8 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		}
 	case in.wasEndedByGuard():
 		end = in.expiryReport()
-	case exit.Known && exit.Code == 0:
+	case exit.Known && exit.Code == 0 && !a.Spec.IsService():
+		// A service's work is never done, so its exit is always a failure. vLLM exits with 0 when its engine dies.
 		end = successfulExitReport(a, exit, lifetime)
 	default:
 		end = failedExitReport(a, exit, lifetime)
@@ -138,8 +139,8 @@ func successfulExitReport(a *model.Assignment, exit runtime.Exit, lifetime time.
 	return newEndReport(a, model.PhaseSucceeded, model.ReasonExited, message)
 }
 
-// failedExitReport returns the report for a process whose exit code is nonzero or unknown. If there are several
-// possible causes, it blames the first one below.
+// failedExitReport returns the report for a process whose exit is a failure. If there are several possible causes, it
+// blames the first one below.
 func failedExitReport(a *model.Assignment, exit runtime.Exit, lifetime time.Duration) *model.RunReport {
 	if exit.OOM {
 		// The kernel killed some process for lack of memory. If the main process exited with a code of its own, the
@@ -180,6 +181,7 @@ func stopReason(a *model.Assignment) string { return cmp.Or(a.StopReason, reason
 // exitMeanings explains the exit codes that mean the same thing for nearly all programs: those that shells use, and
 // those that stand for a signal.
 var exitMeanings = map[int]string{
+	0:   "a service must keep running", // for any other run, this is a success
 	1:   "application error",
 	126: "command isn't executable",
 	127: "command not found in the image",

@@ -70,7 +70,7 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 	sendDeviceStatuses(ch, view)
 	sendRuns(ch, view)
 	sendArrays(ch, view)
-	sendServices(ch, view)
+	sendServices(ch, view, time.Now())
 	sendBackups(ch, view, time.Now())
 
 	if view.Cluster() != nil {

@@ -10,17 +10,28 @@ import (
 	"berth/state"
 )
 
-var servicesByStatus = gauge("services",
-	"Number of services by status: running, starting, sleeping, stopped or down (failed, restarting after "+
-		"a failure, missing a GPU, or on an unreachable node). Leader only.", "status")
+var (
+	servicesByStatus = gauge("services",
+		"Number of services by status: running, starting, sleeping, stopped or down (see berth_service_down). "+
+			"Leader only.", "status")
+	serviceDown = gauge("service_down",
+		"A service that refuses requests, with a constant value of 1. The reason is failed, crash_loop, "+
+			"node_unreachable, gpu_lost, queued or start_denied. Leader only.",
+		"workspace", "owner", "service", "reason")
+)
 
-func sendServices(ch chan<- prometheus.Metric, view state.View) {
+func sendServices(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	counts := map[string]int{"running": 0, "starting": 0, "sleeping": 0, "stopped": 0, "down": 0}
 	for workspace := range view.Workspaces("") {
 		for service := range view.Services(workspace.ID) {
-			if service.Status != model.StatusDeleted {
-				counts[serviceStatus(view, service)]++
+			outage := view.ServiceOutage(service, now)
+			if outage == nil {
+				counts[serviceStatus(service)]++
+				continue
 			}
+
+			counts["down"]++
+			serviceDown.send(ch, 1, workspace.ID, service.Owner, service.Name, string(outage.Reason))
 		}
 	}
 
@@ -29,50 +40,17 @@ func sendServices(ch chan<- prometheus.Metric, view state.View) {
 	}
 }
 
-// serviceStatus returns the service's status label in servicesByStatus. A service is a long-running instance, such as a
-// model server. It can count as down even though its own Status is running or starting.
-func serviceStatus(view state.View, service *model.Instance) string {
+// serviceStatus returns the status label in servicesByStatus for a service that isn't down.
+func serviceStatus(service *model.Instance) string {
 	switch {
 	case service.IsSleeping():
 		return "sleeping"
-	case service.Status == model.StatusStopped:
-		return "stopped"
-	case service.Status == model.StatusFailed:
-		return "down"
-	}
-
-	run := view.Run(service.Run)
-	if run == nil {
-		return "starting"
-	}
-
-	// Check the node too, because a run's phase doesn't change when its node becomes unreachable.
-	if node := view.Node(run.Node); node != nil && !node.Reachable {
-		return "down"
-	}
-
-	switch {
-	case run.Phase.IsActive() && hasLostGPU(view, run):
-		return "down" // The container keeps running if there's no other GPU to move it to.
 	case service.Status == model.StatusRunning:
 		return "running"
-	case run.GPUFailures > 0:
-		return "down" // It's restarting after a GPU failure, which run.Restarts doesn't count.
-	case run.Restarts > 0:
-		return "down" // A service that keeps crashing spends most of its time starting.
-	default:
+	case service.Status == model.StatusPending:
 		return "starting"
 	}
-}
-
-// hasLostGPU reports whether the driver can no longer reach one of the run's GPUs.
-func hasLostGPU(view state.View, run *model.Run) bool {
-	for _, allocation := range run.Devices {
-		if device := view.Device(allocation.UUID); device != nil && device.IsLost() {
-			return true
-		}
-	}
-	return false
+	return "stopped"
 }
 
 // serviceCounters counts the requests to services that pass through this server.

@@ -19,7 +19,7 @@ type StatusWarning struct {
 	Code     string   `json:"code" doc:"problem type, e.g. node_unreachable; future versions may add codes"`
 	Reason   string   `json:"reason,omitempty" doc:"distinguishes problems with the same code, e.g. the name of a berth admin doctor check"`
 	Nodes    []string `json:"nodes,omitempty" doc:"names of the affected nodes; the other fields describe the first one"`
-	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation" doc:"type of the affected object"`
+	Kind     string   `json:"kind" enum:"cluster,node,device,workspace,share,price,reservation,service" doc:"type of the affected object"`
 	ID       string   `json:"id,omitempty" doc:"object ID; the UUID for a GPU, or the GPU type for a price"`
 	Name     string   `json:"name,omitempty"`
 	message.Text

@@ -55,7 +55,8 @@ var NotificationKinds = []NotificationKindInfo{
 	{NotifyStarted, false, "a queued run started"},
 	{NotifyInTheWay, false, "your run is blocking a queued run"},
 	{NotifyProblem, false,
-		"a GPU fault, low memory or disk space, a lost volume, overdue backups, a withdrawn image, stale inputs, or training that started over"},
+		"a service that refuses requests, a GPU fault, low memory or disk space, a lost volume, overdue backups, " +
+			"a withdrawn image, stale inputs, or training that started over"},
 	{NotifyTransferred, false, "an instance or volume was transferred to you"},
 	{NotifyReservation, false,
 		"your or your workspace's reservation was created, started or deleted, or is short of GPUs"},

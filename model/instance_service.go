@@ -7,8 +7,8 @@ import (
 )
 
 // A service is an instance that sleeps (has no container) when nobody is calling it, and wakes on the next request.
-// There is no stored "asleep" flag. A service is asleep if its owner wants it running and its latest run was ended by
-// the cluster rather than by a failure. See Run.LeavesServiceAsleep.
+// There is no stored "asleep" flag. A service is asleep if its owner wants it running, and its latest run was either
+// ended by the cluster or crashed and may be tried again. See Run.LeavesServiceAsleep.
 
 const (
 	// ServiceSleeping is what JobStatus returns for a sleeping service. Its Status is StatusStopped.
@@ -57,11 +57,15 @@ func (s *RunSpec) Serves(p Port) bool {
 // IsSleeping reports whether the instance is a service that will start on the next request.
 func (i *Instance) IsSleeping() bool { return i.Reason == ReasonSleeping && i.Status == StatusStopped }
 
-// LeavesServiceAsleep reports whether the run belongs to a service and was ended by the cluster, for example because
-// it was idle, preempted or over budget. A service that failed stays off, so that requests can't cause a crash loop.
+// LeavesServiceAsleep reports whether the run belongs to a service that the next request starts again. That's the case
+// if the cluster ended the run, for example because it was idle, preempted or over budget. It's also the case after a
+// crash, unless the cluster has given up on the service.
 func (r *Run) LeavesServiceAsleep() bool {
 	if !r.Spec.IsService() {
 		return false
+	}
+	if r.IsAsleepAfterCrash() {
+		return true
 	}
 
 	switch r.Phase {
@@ -76,6 +80,9 @@ func (r *Run) LeavesServiceAsleep() bool {
 		return false
 	}
 }
+
+// IsAsleepAfterCrash reports whether the run belongs to a service that went to sleep because the run failed.
+func (r *Run) IsAsleepAfterCrash() bool { return !r.WakeAfter.IsZero() }
 
 // IsIdleService reports whether the run belongs to a service that has been unused for ServiceIdleAfter.
 func (r *Run) IsIdleService() bool { return !r.UnusedSince.IsZero() }

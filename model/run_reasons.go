@@ -27,6 +27,9 @@ const ReasonLifetime = "lifetime"
 // ReasonWaitingForPlacement means that the scheduler hasn't tried to place a pending run yet.
 const ReasonWaitingForPlacement = "waiting_for_placement"
 
+// ReasonWaitingForGPU means that a pending run needs GPUs that other runs are using.
+const ReasonWaitingForGPU = "waiting_for_gpu"
+
 // ReasonRestartRequested means that a run was stopped because a user restarted its instance.
 const ReasonRestartRequested = "restart_requested"
 

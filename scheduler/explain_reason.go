@@ -43,7 +43,7 @@ const (
 	CodeWaitingForVolume  Code = "waiting_for_volume"
 	CodeWaitingForShare   Code = "waiting_for_share"
 	CodeWaitingForImage   Code = "waiting_for_image"
-	CodeWaitingForGPU     Code = "waiting_for_gpu"
+	CodeWaitingForGPU     Code = model.ReasonWaitingForGPU
 	CodeWaitingForCPU     Code = "waiting_for_cpu"
 	CodeWaitingForMemory  Code = "waiting_for_memory"
 	CodeWaitingForStorage Code = "waiting_for_storage"

@@ -39,7 +39,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAll, "template", "deleted installed kept updated"},
 		{readByMembers, "array", "ended"},
 		{readByMembers, "instance", "created deleted ends_soon entered expires_soon extended gone in_the_way"},
-		{readByMembers, "instance", "never_starts transferred updated image_withdrawn inputs_stale woken"},
+		{readByMembers, "instance", "never_starts transferred updated image_withdrawn inputs_stale woken outage"},
 		{readByMembers, "member", "added blocked changed removed unblocked"},
 		{readByMembers, "project", "created deleted updated"},
 		{readByMembers, "reservation", "changed created deleted ended incomplete moved started withdrawn"},

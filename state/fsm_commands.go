@@ -191,6 +191,7 @@ var commandKinds = map[Type]commandKind{
 	970: forAll(&ClearCaches{}),
 
 	1000: forAll(&WakeService{}),
+	1007: forSystem(&AnnounceOutage{}),
 }
 
 // newCommand returns an empty command of the given type, or nil if the type is unknown.

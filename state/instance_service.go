@@ -35,7 +35,16 @@ func (c *WakeService) apply(t *entryTx) error {
 	// Act as the owner while starting the run.
 	defer func() { t.env.Caller = caller }()
 	t.env.Caller = Caller{Principal: inst.Owner, Role: model.RoleMember}
-	return t.runs.start(inst, t.derivedID())
+
+	last := t.latestRun(inst)
+	if err := t.runs.start(inst, t.derivedID()); err != nil {
+		return err
+	}
+
+	if last.IsAsleepAfterCrash() {
+		t.restarter.backOffAfterCrash(inst, last, runs.Get(t, "id", t.result.Run))
+	}
+	return nil
 }
 
 // CanCall reports whether inst is a service that the caller may send requests to.
@@ -119,6 +128,10 @@ func (t runRules) putToSleep(run *model.Run) {
 
 // describeSleep returns the status message for a sleeping service, given its last run.
 func describeSleep(run *model.Run) string {
+	if run.IsAsleepAfterCrash() {
+		return describeCrash(run) + "; the next request starts it again"
+	}
+
 	text := cmp.Or(run.StopMessage, run.Message) + "; the next request starts it"
 	if !run.Times.Running.IsZero() {
 		text += " (the last start took " + words.Duration(run.Times.Running.Sub(run.Times.Assigned)) + ")"

@@ -38,7 +38,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		message += "; " + run.ProgramError.Message + " (at " + words.ExactTime(run.ProgramError.At) + ")"
 	}
 
-	// Then map the run's phase to a status. A sleeping service was stopped for being idle, and wakes on a request.
+	// Then map the run's phase to a status. A sleeping service has no container, and wakes on a request.
 	switch {
 	case hasProcess(run):
 		return model.StatusRunning, reason, message

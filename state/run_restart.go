@@ -60,6 +60,9 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	if t.restartAfterTimeout(inst, ended) {
 		return
 	}
+	if t.sleepAfterCrash(inst, ended, policy) {
+		return
+	}
 
 	// A run that used its whole max duration isn't restarted. The exception is a run with local restarts: its processes
 	// shared one max duration, so the last one didn't get the full time.

@@ -52,6 +52,8 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 			Advise("To turn it off: `%s`", about.More))
 	}
 
+	warnings.checkServices(v)
+
 	if !v.IsClusterAdmin() {
 		return warnings
 	}

@@ -221,6 +221,14 @@ var enums = map[string][]string{
 		"member_images",
 		"share",
 	},
+	"berth/model.OutageReason": {
+		"failed",
+		"crash_loop",
+		"node_unreachable",
+		"gpu_lost",
+		"queued",
+		"start_denied",
+	},
 	"berth/model.Phase": {
 		"pending",
 		"assigned",

@@ -225,6 +225,23 @@ func TestStatusOfRunsAndStorage(t *testing.T) {
 	f.want("warning storage_assigned 1", "warning device_releasing 1", "info runs_pending_long 0")
 }
 
+func TestStatusOfServices(t *testing.T) {
+	f := newFleet(t, 0)
+	body := `{"name":"chat","template":{"name":"demo"},"serve":8000}`
+	run := decode[model.Instance](t, f.rig.request("POST", "instances", body), 201).Run
+	f.Place(run)
+	f.want()
+
+	f.SetPhase(run, model.PhaseFailed, "exited")
+	warning := f.want("warning service_down 0")[0]
+	if want := "service " + admin + "/chat is off after a failure (exited)"; warning.Cause != want {
+		t.Errorf("the warning is %q, want %q", warning.Cause, want)
+	}
+
+	decode[model.Instance](t, f.rig.request("POST", "instances/chat/stop", ""), 200)
+	f.want()
+}
+
 func TestStatusOfReports(t *testing.T) {
 	f := newFleet(t, 0)
 	run := f.startJob("running", 64, model.PhaseStarting, model.PhaseRunning)

@@ -357,6 +357,21 @@ groups:
             Recent changes would be lost if a node failed. Run `berth status` for the cause and
             `berth volume ls -A` to see the affected volumes.
 
+      # A service in a crash loop is briefly up between crashes, which must not reset the alert.
+      - alert: BerthServiceDown
+        expr: >-
+          max by (job, workspace, owner, service) (max_over_time(berth_service_down[2m]))
+          * on (job, workspace) group_left (slug) max by (job, workspace, slug) (berth_workspace_info)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          status: service_down
+          runbook: berth admin runbook service-down
+          summary: "Service {{ $labels.owner }}/{{ $labels.service }} in workspace {{ $labels.slug }} is refusing requests"
+          description: >-
+            It has failed, keeps crashing, has lost its node or GPU, or can't get the resources or budget to start.
+            Run `berth status` for the cause.
+
       - alert: BerthRunsPendingLong
         expr: berth_runs_oldest_pending_timestamp_seconds > 0 and time() - berth_runs_oldest_pending_timestamp_seconds > 3600
         for: 5m

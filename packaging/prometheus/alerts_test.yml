@@ -838,6 +838,33 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples: []
+  - name: BerthServiceDown
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x30'
+      # The service is up for a minute, and then down for another reason.
+      - series: 'berth_service_down{job="berth",instance="h1:7182",workspace="w1",owner="anna",service="qwen",reason="crash_loop"}'
+        values: '1 1 1 stale'
+      - series: 'berth_service_down{job="berth",instance="h1:7182",workspace="w1",owner="anna",service="qwen",reason="failed"}'
+        values: '_x4 1x26'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - labels: 'ALERTS{alertname="BerthServiceDown", alertstate="firing", job="berth", owner="anna", service="qwen", severity="warning", slug="vision", workspace="w1"}'
+            value: 1
+  - name: BerthServiceDown, silent
+    interval: 1m
+    input_series:
+      - series: 'berth_workspace_info{job="berth",instance="h1:7182",workspace="w1",slug="vision"}'
+        values: '1x30'
+      - series: 'berth_service_down{job="berth",instance="h1:7182",workspace="w1",owner="anna",service="qwen",reason="queued"}'
+        values: '1 1 stale'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples: []
   - name: BerthRunsPendingLong
     interval: 1m
     input_series:

@@ -126,6 +126,7 @@ var rules = map[string]rule{
 	"instance.deleted":      ofInstance(instanceDeleted),
 	"instance.in_the_way":   ofInstance(withMessage("is blocking a queued run", model.NotifyInTheWay)),
 	"instance.never_starts": ofInstance(withMessage("can't start", model.NotifyFailed, model.NotifyEnded)),
+	"instance.outage":       ofInstance(withMessage("is refusing requests", model.NotifyProblem)),
 	"instance.rolled_back": ofInstance(
 		withMessage("was lost in a cluster restore", model.NotifyFailed, model.NotifyEnded),
 	),
@@ -254,6 +255,8 @@ func subjectOf(inst *model.Instance) string {
 		return "gang " + inst.JobName()
 	case inst.Kind == model.KindJob:
 		return "job " + inst.Name
+	case inst.Spec.IsService():
+		return "service " + inst.Name
 	}
 	return "instance " + inst.Name
 }

@@ -211,7 +211,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	latest := in.Run(inst.Run)
 	startsAgain := latest != nil && latest.ID != e.Run // the instance already has a newer run
 	wasRestart := run.Restarts > 0
-	inRestartLoop := startsAgain && wasRestart && latest.Restarts > run.Restarts && wasShort(run)
+	countedAgain := (startsAgain && latest.Restarts > run.Restarts) || run.IsAsleepAfterCrash()
+	inRestartLoop := wasRestart && countedAgain && wasShort(run)
 	rankStoppedOnRequest := slices.ContainsFunc(ranks, func(r *model.Run) bool {
 		return isStopIntended(in.Instance(r.Instance), r)
 	})
@@ -220,7 +221,8 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	}
 
 	// It's no failure if the run was stopped only to start again, either now or, for a sleeping service, on demand.
-	requeued := (run.Phase == model.PhaseStopped && startsAgain) || inst.IsSleeping()
+	sleeps := inst.IsSleeping() && !run.IsAsleepAfterCrash()
+	requeued := (run.Phase == model.PhaseStopped && startsAgain) || sleeps
 	failed := run.Phase != model.PhaseSucceeded && !requeued
 	reason := cmp.Or(run.StopReason, run.Reason)
 	n := &model.Notification{Kinds: endKinds(reason, failed)}
@@ -245,10 +247,13 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		n.Text += fmt.Sprintf(" Ran for %s.", words.Duration(run.Times.Ended.Sub(run.Times.Running)))
 	}
 
-	if startsAgain {
+	switch {
+	case startsAgain:
 		n.Text += " It will restart."
-	} else if inst.IsSleeping() {
+	case inst.IsSleeping():
 		n.Text += " The next request starts it again."
+	case inst.Spec.IsService() && inst.Desired != model.DesiredDeleted:
+		n.Text += " It refuses requests until you start it again: berth start " + inst.Name + "."
 	}
 
 	name := in.Instance(run.Instance).Name

@@ -226,7 +226,8 @@ func TestMetricsOfTheDashboard(t *testing.T) {
 		wantMetrics(`berth_devices_by_status{status="allocated"} 1`, `berth_devices_by_status{status="down"} 1`,
 			`berth_devices_by_status{status="free"} 0`)
 
-		// A service that sleeps isn't down, but one that crashes is.
+		// A service that sleeps isn't down, but one that stays off after a crash is.
+		anna.do("set chat --restart never")
 		awaitSleep(anna, "chat")
 		wantMetrics(`berth_services{status="sleeping"} 1`, `berth_services{status="down"} 0`)
 		anna.ask("chat", "crash")

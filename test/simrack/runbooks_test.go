@@ -143,6 +143,7 @@ var emergencies = map[string]emergency{
 		submit(r.Hosts[0].User, "train", "--gpus", "1", "--", "sleep", "3600")
 		return nil
 	}, true, func(r *drill) { r.Hosts[0].AwaitRunning("train", 1) }},
+	"service-down": failedService(),
 	"wrong-clock": {Config{Servers: 1}, func(r *drill) []string {
 		r.Hosts[0].ClockError.Store(int64(24 * time.Hour))
 		r.Hosts[0].AddMember("anna")
@@ -156,6 +157,20 @@ var emergencies = map[string]emergency{
 		return []string{"KEY_ID", strings.TrimSpace(root.Berth("key", "ls", "-o", "name")),
 			"TOKEN_ID", strings.TrimSpace(root.Berth("admin", "cluster", "token", "ls", "-o", "name"))}
 	}, false, await("revoked", "admin", "cluster", "token", "ls")},
+}
+
+// failedService is a service whose first start fails.
+func failedService() emergency {
+	m := &modelServers{}
+	provoke := func(r *drill) []string {
+		m.Rack = r.Rack
+		m.failedStarts.Store(1)
+		r.Hosts[0].AddMember("anna").do("up chat -d --serve 8000 --image " + Image + " -- serve")
+		return []string{"OWNER/NAME", "anna/chat"}
+	}
+
+	config := Config{Servers: 1, Programs: map[string]Program{"serve": m.serve}}
+	return emergency{config, provoke, true, func(r *drill) { wantSolved(r, "service-down") }}
 }
 
 var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")

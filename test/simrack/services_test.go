@@ -35,6 +35,8 @@ const serverLoadTime = 20 * time.Second
 type modelServers struct {
 	*Rack
 	seen sync.Map // by the query parameter id
+	// failedStarts is how many of the next starts fail while the server loads.
+	failedStarts atomic.Int32
 }
 
 func withModelServers(t *testing.T, c Config, test func(*testing.T, *modelServers)) {
@@ -50,11 +52,16 @@ func (m *modelServers) serve(ctx context.Context, spec runtime.Spec) int {
 	ctx, crash := context.WithCancel(ctx)
 	defer crash()
 	retry.Sleep(ctx, serverLoadTime, nil)
+	if m.failedStarts.Load() > 0 {
+		m.failedStarts.Add(-1)
+		return 1
+	}
+
 	for _, h := range m.Hosts {
 		defer h.Networks.Serve(spec.ID, 8000, func(conn net.Conn) { m.respond(ctx, conn, crash) })()
 	}
 	<-ctx.Done()
-	return 1
+	return 0 // like vLLM, even if its engine died
 }
 
 func (m *modelServers) respond(ctx context.Context, conn net.Conn, crash func()) {
@@ -220,9 +227,6 @@ func TestServiceThatCannotStart(t *testing.T) {
 		anna.Berth("restart", "qwen")
 		wantResponse(t, bob.ask("qwen", ""), `^200`)
 		open.Wait()
-
-		wantResponse(t, bob.call("GET /services/qwen/?crash&id=1", ""), `^502.*X-Should-Retry: false`)
-		wantRefusal(`off after a failure`)
 	})
 }
 

@@ -1,0 +1,77 @@
+package state
+
+import (
+	"fmt"
+
+	"berth/internal/words"
+	"berth/model"
+)
+
+// By default, a service that crashes goes to sleep, and the next request wakes it after a backoff. That way it heals
+// itself, but doesn't hold GPUs or spend money on a crash loop while nobody is calling it.
+
+// maxFailedStarts is how many runs in a row can fail before they're ready until the service stays off.
+//
+// A crash after the service was ready doesn't count, and only lengthens the backoff. Otherwise a caller could turn the
+// service off for everybody by repeating a request that crashes it.
+const maxFailedStarts = 3
+
+// sleepAfterCrash handles a service's failed run, and reports whether it did. It leaves the run to the caller if the
+// owner has chosen a restart policy that says what happens after a failure: never, on-failure or always.
+func (t restarter) sleepAfterCrash(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) bool {
+	if !inst.Spec.IsService() || ended.Phase != model.PhaseFailed || policy.Mode != model.RestartOnLoss {
+		return false
+	}
+
+	failedStarts := t.countFailedStarts(ended)
+	switch {
+	case failedStarts == ended.Attempt:
+		// The service has never worked, so its command or settings are probably wrong, and a retry won't fix that.
+	case failedStarts >= maxFailedStarts:
+		t.giveUp(ended, fmt.Sprintf("%d starts in a row failed", maxFailedStarts))
+	default:
+		_, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
+		asleep := *ended
+		asleep.WakeAfter = t.at.Add(delay)
+		t.runs.put(&asleep)
+	}
+	return true
+}
+
+// countFailedStarts returns how many consecutive runs, up to and including last, failed before they were ready.
+func (t restarter) countFailedStarts(last *model.Run) (count int) {
+	for run := last; run != nil && hasFailedToStart(run); run = runs.Get(t, "id", run.Replaces) {
+		count++
+	}
+	return count
+}
+
+// hasFailedToStart reports whether a service's run failed before it was ready. A run that timed out in the queue never
+// got to try.
+func hasFailedToStart(run *model.Run) bool {
+	return run.Phase == model.PhaseFailed && run.Times.Running.IsZero() && run.Reason != model.ReasonStartTimeout
+}
+
+// backOffAfterCrash makes next, which a request has just queued, wait out the backoff of the run that crashed. It also
+// counts next as a restart, so that the backoff grows if it crashes too.
+func (t restarter) backOffAfterCrash(inst *model.Instance, crashed, next *model.Run) {
+	updated := *next
+	updated.Restarts, _ = model.CountRestart(inst.Kind, crashed.Restarts, resetsCounts(inst, crashed))
+	if !crashed.WakeAfter.After(t.at) {
+		t.runs.put(&updated)
+		return
+	}
+
+	updated.NotBefore = crashed.WakeAfter
+	why := fmt.Sprintf("restarting at %s after run %d %s",
+		words.ExactTime(crashed.WakeAfter), crashed.Attempt, describeCrash(crashed))
+	t.runs.setWaiting(&updated, model.ReasonRestartBackoff, why)
+}
+
+// describeCrash says how a service's run failed.
+func describeCrash(run *model.Run) string {
+	if hasFailedToStart(run) {
+		return "failed to start: " + run.Message
+	}
+	return "crashed: " + run.Message
+}
