@@ -20,6 +20,7 @@ import (
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
+	"berth/state/statetest"
 	"berth/test/support/need"
 	"berth/test/support/tier"
 )
@@ -65,6 +66,14 @@ func sample(t *testing.T) string {
 	w.mustApply(model.RoleClusterAdmin, "root", &state.DrainDevice{UUID: "GPU-c"})
 	w.report("node-2", model.Report{Ready: &model.Readiness{Reason: "runtime_unavailable", Text: message.New("containerd at /run/x doesn't answer")}})
 	w.addLimitedWorkspace("ws-2", "run-4", "node-1")
+	w.applyAsAdmin(&state.CreateInstance{
+		ID: "i-chat", Workspace: "ws-1", Name: "chat", Kind: model.KindInteractive, Start: true, Run: "run-5",
+		Resources: model.Resources{CPUMilli: 100, MemoryMiB: 64},
+		Spec: model.RunSpec{Image: "i", VolumePath: "/home", Serve: 80,
+			Ports: []model.Port{{Name: "80", Number: "80", Protocol: "HTTP"}}},
+	})
+	w.mustApply(model.RoleSystem, "", statetest.PlaceRun("run-5", *suggestNode("node-1")))
+	w.reportPhases("run-5", "exited", model.PhaseStarting, model.PhaseFailed)
 	w.applyAsAdmin(&state.CreateToken{ID: "token", Role: model.NodeWorker, Hash: "h"})
 	w.mustApply(model.RoleSystem, "", &state.AdmitNode{Token: "token", Secret: "h", Node: "node-3", Name: "worker", Role: model.NodeWorker, Key: "k"})
 	w.node("node-3", "T4")
