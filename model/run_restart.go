@@ -170,11 +170,15 @@ func (t *Template) PoliciesForNew(r *CreateInstanceRequest) Policies {
 	return p
 }
 
-// HasFailover reports whether the instance is a job with a failover time. Such a job isn't tied to its node.
-func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAfter > 0 }
+// HasFailover reports whether the instance is a job or service with a failover time, and so isn't tied to its node.
+func (i *Instance) HasFailover() bool {
+	return i.FailoverAfter > 0 && (i.Kind == KindJob || i.Spec.IsService())
+}
 
-// IsLostJobRun reports whether the instance is a job with a failover time and run was lost with its node.
-func (i *Instance) IsLostJobRun(run *Run) bool { return i.HasFailover() && run.Phase == PhaseLost }
+// IsLostWithFailover reports whether the instance has failover and run was lost with its node.
+func (i *Instance) IsLostWithFailover(run *Run) bool {
+	return i.HasFailover() && run.Phase == PhaseLost
+}
 
 // CountRestart returns the count toward MaxRestarts after one more restart, and the delay before that restart.
 // restarts is the count so far, and ranLong says whether the process lasted for RestartCountResetAfter. A long run

@@ -61,7 +61,7 @@ type Request struct {
 func RequestForRun(view state.View, run *model.Run) Request { return requestAt(view, run, view.At()) }
 
 func requestAt(view state.View, run *model.Run, now time.Time) Request {
-	inst := view.Instance(run.Instance)
+	inst := state.InstanceToPlace(view, run)
 	owner := run.User
 	hasRetry := false
 	if inst != nil {

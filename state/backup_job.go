@@ -201,6 +201,10 @@ func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 // necessary if the run has to change nodes, but can't take its volume along. It returns nil if the run can keep its
 // volume. It also returns nil if there is no set, in which case the job starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
+	if run.Spec.IsService() {
+		return nil // a service keeps its volume until it has a place on another node (see moveService)
+	}
+
 	// A run leaves its node if it has a reason to fail over, or if it's a rank that is waiting for a lost node.
 	canLeaveNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
 	if !canLeaveNode {

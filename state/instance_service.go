@@ -141,8 +141,13 @@ func describeSleep(run *model.Run) string {
 
 // MightStartSoon reports whether a queued service might start within minutes, even without an estimated start time.
 // That's the case if another run on its node is stopping, or is a service that can be preempted as soon as it's idle.
-// It's never the case for a service that's waiting for budget, which free resources won't help.
+// It's never the case for a service that's waiting for budget, which free resources won't help. A service that's about
+// to leave a dead node might start soon too.
 func (v View) MightStartSoon(waiting *model.Run) bool {
+	if v.isAboutToFailOver(waiting) {
+		return true
+	}
+
 	// Look at the node where the service last ran, or at all nodes if it has never been placed.
 	last := v.Run(waiting.Replaces)
 	for last != nil && last.Node == "" {

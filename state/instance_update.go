@@ -138,8 +138,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	}
 
 	if updated.HasFailover() && !old.HasFailover() && updated.RestartPolicy.Mode == model.RestartNever {
-		t.addNotice("the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
-			updated.Name + " --restart on-loss")
+		t.addNotice(updated.Name + " won't fail over because its restart policy is \"never\". " +
+			"To allow failover: berth set " + updated.Name + " --restart on-loss")
 	}
 
 	t.instances.putWithParts(old, updated)

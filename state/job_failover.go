@@ -13,6 +13,7 @@ import (
 // A volume lives on one node's disk, so an instance's next run normally waits for that node. Failover is the exception.
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
+// A service fails over in the same way, under the stricter conditions in instance_service_failover.go.
 //
 // In this file, a "restart" is a run that the restart policy created. A "rerun" is broader: it also covers a run that a
 // user started again, and any run of a gang. A gang is a job with several ranks that run together, each with its own
@@ -24,7 +25,7 @@ import (
 func failoverReason(in memdb.Reader, run *model.Run) string {
 	// A job that was started by hand only gives up its files if their node is lost.
 	eligible := isPendingJobRestart(run) || (isPendingJobRerun(run) && awaitsLostNode(in, run))
-	if !eligible {
+	if !eligible && !isPendingServiceRun(run) {
 		return ""
 	}
 
@@ -43,6 +44,14 @@ func failoverReason(in memdb.Reader, run *model.Run) string {
 	}
 	if !node.FencedAt.IsZero() {
 		return "is fenced"
+	}
+
+	// A service only has a replaceable volume while its node is unreachable, so it's just a matter of time.
+	if run.Spec.IsService() {
+		if timedOut {
+			return "is unreachable"
+		}
+		return ""
 	}
 
 	// The remaining problems may be temporary. A job gives up its files for them only if it has failover enabled, and
@@ -99,10 +108,14 @@ func isPendingJobRerun(run *model.Run) bool {
 	return isPendingJobRestart(run) || hasPreviousRun || isGangRank
 }
 
-// replaceableVolume returns the run's volume if it was created for this job, and nil otherwise. Any other volume may
-// hold someone's work, so it is never left behind.
+// replaceableVolume returns the run's volume if the run could do without it, and nil otherwise. That's a volume that
+// was created for this job, or a service's volume that's stranded and has a backup. Any other volume may hold the only
+// copy of someone's work, so it is never left behind.
 func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	if v := instanceVolume(in, run); v != nil && v.Job != "" {
+		return v
+	}
+	if v := strandedVolume(in, run); v != nil && whyServiceCannotMove(in, v) == "" {
 		return v
 	}
 	return nil
@@ -122,11 +135,19 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	}
 
 	inst := instances.Get(in, "id", run.Instance)
-	node := nodes.Get(in, "id", instanceVolume(in, run).Node)
+	v := instanceVolume(in, run)
+	node := nodes.Get(in, "id", v.Node)
 	if node == nil || (node.Reachable && node.Ready) {
 		return time.Time{}
 	}
-	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
+
+	wait := time.Duration(inst.FailoverAfter) * time.Second
+	if run.Spec.IsService() {
+		// A service also fails over when it's started by hand, so its previous container may not have stopped yet.
+		untilUnused, _ := timeUntilVolumeIsUnused(in, v)
+		wait = max(wait, untilUnused)
+	}
+	return node.Since.Add(wait)
 }
 
 // isFailoverAhead reports whether the failover time, due, has yet to be reached. Instead of reading a clock, it
@@ -139,7 +160,8 @@ func isFailoverAhead(run *model.Run, due time.Time) bool {
 func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		due := failoverDueAt(in, run)
-		if !isPendingJobRestart(run) || !isFailoverAhead(run, due) {
+		eligible := isPendingJobRestart(run) || isPendingServiceRun(run)
+		if !eligible || !isFailoverAhead(run, due) {
 			continue
 		}
 		if next == nil || due.Before(at) {

@@ -20,7 +20,7 @@ func (l *line) upload() *model.Upload {
 
 // volumesReplacedOpenly: a placement replaces only a volume that was created for a job, only for a restart, and only if
 // a node of the job or of its gang has a problem. An event says so, and the old volume isn't deleted. Each new volume of
-// a job gets the job's upload.
+// a job gets the job's upload. serviceMovedSafely has the rules for a service.
 func volumesReplacedOpenly(before, after View, cmd Command) error {
 	if _, ok := cmd.(*PlaceRuns); !ok {
 		return nil
@@ -38,6 +38,12 @@ func volumesReplacedOpenly(before, after View, cmd Command) error {
 			continue
 		}
 		told := slices.ContainsFunc(events.Last(after.txn).Events, func(e model.Event) bool { return e.Type == "run.volume_replaced" && e.Run == run.ID })
+		if inst.Spec.IsService() && told {
+			if err := serviceMovedSafely(before, after, run, old); err != nil {
+				return err
+			}
+			continue
+		}
 		switch {
 		case inst.Kind != model.KindJob || old.CreatedAt.Before(inst.CreatedAt) && before.ClockResets() == 0 || !was.CountedForMonth:
 			return fmt.Errorf("run %s has replaced volume %s, which may have a person's work: %+v", run.ID, old.ID, old)

@@ -114,7 +114,7 @@ func (t volumeRules) continuePendingRuns() {
 }
 
 // continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. It skips the
-// ranks (member runs) of a gang, and jobs that fail over to another node, because nextResume handles their backups.
+// ranks (member runs) of a gang, and runs that fail over to another node. Failover picks their backups.
 func (t volumeRules) continueFromBackup(run *model.Run) {
 	isRank := run.Group != ""
 	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || isRank {
@@ -139,7 +139,11 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 // BackupToContinueFrom returns the backup with a volume's most recent files, or nil. A restored volume with no backup
 // of its own falls back to the backup it was restored from, unless that backup now belongs to a different owner.
 func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
-	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
+	return newestBackupOfFiles(in, v, func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) })
+}
+
+// newestBackupOfFiles implements BackupToContinueFrom for the backups that isAvailable accepts.
+func newestBackupOfFiles(in memdb.Reader, v *model.Volume, isAvailable func(*model.Backup) bool) *model.Backup {
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
 		return own
 	}

@@ -33,8 +33,10 @@ var runs = &memdb.Table[model.Run]{
 			return memdb.KeyIf(r.Phase == model.PhasePending && !r.AwaitsDependencies, r.QueueKey+r.ID)
 		}},
 
-		// Pending runs of gangs, and of jobs that have run before.
-		{Name: "restarting", Key: func(r *model.Run) []byte { return memdb.KeyIf(isPendingJobRerun(r), r.ID) }},
+		// Pending runs that might fail over: those of gangs, of services, and of jobs that have run before.
+		{Name: "restarting", Key: func(r *model.Run) []byte {
+			return memdb.KeyIf(isPendingJobRerun(r) || isPendingServiceRun(r), r.ID)
+		}},
 
 		// Each workspace's active runs, which count toward concurrency limits, and its pending runs by queue group.
 		{Name: "live", Key: func(r *model.Run) []byte {

@@ -308,7 +308,7 @@ func resetsCounts(inst *model.Instance, ended *model.Run) bool {
 	if !hasRunLong(ended, ended.Times.Ended) {
 		return false
 	}
-	if inst.IsLostJobRun(ended) || ended.LocalRestarts.Total > 0 {
+	if inst.IsLostWithFailover(ended) || ended.LocalRestarts.Total > 0 {
 		// The charged time is what the node reported. It includes the startup and any earlier processes.
 		lastProcessMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
 		return lastProcessMS >= model.RestartCountResetAfter.Milliseconds()
@@ -337,17 +337,17 @@ func countLosses(inst *model.Instance, ended *model.Run) (count int) {
 	if !resetsCounts(inst, ended) {
 		count = ended.Losses
 	}
-	if inst.IsLostJobRun(ended) {
+	if inst.IsLostWithFailover(ended) {
 		count++
 	}
 	return count
 }
 
-// restartAfterLoss restarts a job whose run was lost because its node was cut off from the cluster, if the job is set
-// to fail over to another node. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss
+// restartAfterLoss restarts a job or service whose run was lost because its node was cut off from the cluster, if it's
+// set to fail over to another node. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss
 // returns false, the caller applies the normal restart policy.
 func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool {
-	if !inst.IsLostJobRun(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) {
+	if !inst.IsLostWithFailover(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) {
 		return false
 	}
 	if countLosses(inst, ended) > model.MaxUncountedLosses {

@@ -19,7 +19,7 @@ import (
 //   - incoming, while its data is being copied to a node, either from another node or from a backup
 //
 // A job can "fail over", which means that it restarts on another node with a new volume, for example because the old
-// node is gone.
+// node is gone. So can a service.
 
 // volumes holds all volumes. A row is deleted only after the node has confirmed that the volume's file is gone.
 var volumes = &memdb.Table[model.Volume]{
@@ -88,8 +88,8 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if its job is failing over
-// and leaving the volume behind.
+// VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if it's failing over and
+// leaving the volume behind.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if failoverReason(in, run) != "" {
 		return nil
@@ -167,12 +167,15 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 	if mustResumeFromBackup(in, run) {
 		return reasonVolume, aboutToResume
 	}
+	if why := describeStrandedService(in, run); why != "" {
+		return reasonVolume, why
+	}
 
-	// A job that is failing over doesn't wait for a volume that can't be moved along with it.
+	// A run that is failing over doesn't wait for a volume that can't be moved along with it.
 	v := instanceVolume(in, run)
 	failsOver := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
 	if failsOver && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
-		v = nil // the job will get a new volume
+		v = nil // the run will get a new volume
 	}
 	return whyVolumeIsUnusable(in, v, run)
 }
@@ -212,8 +215,7 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 // volume, moved and grown as necessary, or a new one. The volume is nil if the run doesn't use one, or if it has to
 // wait, in which case reason and message say why.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {
-	inst := instances.Get(t, "id", run.Instance)
-	current := instanceVolume(t, run)
+	inst := InstanceToPlace(t, run)
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
 	}
@@ -225,6 +227,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	// on the node, so there's nothing to transfer.
 	adoptsContainer := run.Volume != ""
 	canTransfer := !adoptsContainer && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
+	current := volumes.Get(t, "id", inst.Volume)
 	if current == nil {
 		return t.planNew(inst, node, run, canTransfer)
 	}
@@ -379,9 +382,14 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	t.instances.put(&updated)
 }
 
-// replace detaches the volume that a job leaves behind when run is placed on another node, and adds an event that
+// replace detaches the volume that run leaves behind when it's placed on another node, and adds an event that
 // explains where the files are. The caller must store run.
 func (t volumeRules) replace(old *model.Volume, run *model.Run) {
+	if run.Spec.IsService() {
+		t.moveService(old, run)
+		return
+	}
+
 	inst := *instances.Get(t, "id", run.Instance)
 	why := cmp.Or(failoverReason(t, run), "has no room for this rank of the gang")
 	message := fmt.Sprintf("%s got a new volume on node %s because node %s %s. ",

@@ -117,7 +117,7 @@ var rules = map[string]rule{
 	"run.waiting":   runWaitsForBudget,
 
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
-	"run.volume_replaced":   ofInstance(withMessage("has a new volume", model.NotifyProblem)),
+	"run.volume_replaced":   ofInstance(volumeReplaced),
 	"run.stop_requested":    ofInstance(runStopping),
 	"run.pressure":          ofInstance(withMessage("is under resource pressure", model.NotifyProblem)),
 	"run.started_over":      ofInstance(withMessage("started training over", model.NotifyProblem)),
@@ -267,6 +267,15 @@ func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 	return func(_ entry, e *model.Event, _ *model.Instance) *model.Notification {
 		return &model.Notification{Kinds: kinds, Title: title, Text: e.Message}
 	}
+}
+
+// volumeReplaced tells the owner that a job or service has left its volume behind on another node.
+func volumeReplaced(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	title := "has a new volume"
+	if inst.Spec.IsService() {
+		title = "moved to another node"
+	}
+	return withMessage(title, model.NotifyProblem)(in, e, inst)
 }
 
 // instanceDeleted tells the owner that someone else, or the cluster, deleted an instance. The deletion counts as a

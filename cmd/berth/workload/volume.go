@@ -142,6 +142,9 @@ func failureText(f *model.TransferFailure) string {
 // volumeSections describes an instance's volume.
 func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	sections := []output.Section{{Label: "Volume", Text: i.Volume}, {Label: "From backup", Text: i.FromBackup}}
+	if moved := i.LastFailover; !moved.At.IsZero() {
+		sections = append(sections, output.Section{Label: "Moved", Text: failoverText(n, moved)})
+	}
 	if i.Volume == "" {
 		return sections
 	}
@@ -157,6 +160,15 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		output.Section{Label: "Not in results", Text: v.LeftOut},
 		output.Section{Label: "Failed move", Text: failureText(v.MoveFailure)},
 	)
+}
+
+// failoverText describes a service's move off a dead node. It names the old volume for as long as that exists.
+func failoverText(n *cli.NameResolver, moved model.Failover) string {
+	text := fmt.Sprintf("%s, off node %s, with %s", words.Time(moved.At), moved.From, moved.DescribeBackup())
+	if old, err := n.Volume(moved.OldVolume); err == nil && !old.Purging && !old.IsLost() {
+		text += ". Old volume: " + old.ID
+	}
+	return text
 }
 
 // volumeExpiryText describes when a volume will be deleted under its storage policy.
