@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/api/access"
+	"berth/api/inflight"
 	"berth/cluster/gpuhistory"
 	"berth/cluster/notify/send"
 	"berth/model"
@@ -23,6 +24,7 @@ type Service struct {
 	Shutdown      context.Context
 	StartShutdown context.CancelFunc // cancels Shutdown
 	Streams       sync.WaitGroup     // tracks WebSockets, which http.Server.Shutdown doesn't wait for
+	Responses     inflight.Responses // responses from services, which get time to finish before Shutdown is canceled
 	Tags          TagCache           // the last known digest of each image tag
 
 	pageCache         pageCache

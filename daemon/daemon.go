@@ -138,7 +138,12 @@ func (d *Daemon) Attach(h Host) error {
 	if err := d.openAgent(h.Agent); err != nil {
 		return err
 	}
-	return d.openAPI(h.API, h.AddAddresses)
+	if err := d.openAPI(h.API, h.AddAddresses); err != nil {
+		return err
+	}
+
+	d.node.SetAgent(trackedAgent{d.Agent, &d.API.Responses})
+	return nil
 }
 
 // openAgent completes c with the daemon's components and sets d.Agent.
@@ -158,11 +163,8 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 		return d.API.ServeInside(ctx, run, owner, l)
 	}
 
-	if d.Agent, err = agent.New(c); err != nil {
-		return err
-	}
-	d.node.SetAgent(d.Agent)
-	return nil
+	d.Agent, err = agent.New(c)
+	return err
 }
 
 // Close closes the daemon's files. It doesn't close anything that was passed to Attach.

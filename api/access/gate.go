@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"berth/api/inflight"
 	"berth/internal/keyset"
 	"berth/model"
 	"berth/state"
@@ -68,6 +69,8 @@ type API struct {
 	Log      *slog.Logger
 	Now      func() time.Time
 	Shutdown context.Context // canceled when the server shuts down
+	// Responses tracks the responses from services, so that a restart can wait for them.
+	Responses *inflight.Responses
 	// WriteError answers a request with an error.
 	WriteError func(w http.ResponseWriter, r *http.Request, err error)
 	// StatusOf returns the HTTP status of an error.

@@ -326,7 +326,7 @@ func (g *Gate) dialRun(ctx context.Context, run *model.Run, port int, use model.
 	ctx, cancel := context.WithTimeout(ctx, webAppDialTimeout)
 	defer cancel()
 
-	stream, err := agent.Dial(ctx, run.ID, port, use)
+	stream, err := g.api.Responses.Dial(ctx, agent, run.ID, port, use)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"berth/api"
 	"berth/api/access"
+	"berth/api/inflight"
 	"berth/model"
 	"berth/state"
 )
@@ -20,6 +21,11 @@ func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context
 	})
 
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		// Have a load balancer send new requests to another node while this one finishes its responses.
+		if a.Responses.IsFinishing() {
+			api.WriteError(w, r, inflight.ErrRestarting)
+			return
+		}
 		if err := checkReady(r.Context()); err != nil {
 			api.WriteError(w, r, err)
 			return

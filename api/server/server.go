@@ -48,6 +48,7 @@ func New(c api.Config) (*API, error) {
 		Log:        s.Log,
 		Now:        s.Now,
 		Shutdown:   s.Shutdown,
+		Responses:  &s.Responses,
 		WriteError: api.WriteError,
 		StatusOf:   func(err error) int { return api.ProblemOf(err).Status },
 		FindWorkspace: func(r *http.Request, caller access.Principal) (*model.Workspace, error) {

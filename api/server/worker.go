@@ -104,6 +104,14 @@ func (a *API) proxyToServer() http.Handler {
 			return
 		}
 
+		transport, endResponse, err := a.trackResponse(r, transport)
+		if err != nil {
+			w.Header().Set("X-Request-Id", req.ID)
+			api.WriteError(w, r, err)
+			return
+		}
+		defer endResponse()
+
 		// Without full duplex, net/http would read a whole upload before the client could see an early error.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 		proxy := &httputil.ReverseProxy{

@@ -45,9 +45,9 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 	}
 }
 
-// serve runs the daemon until ctx is done or a component fails. It then shuts down in this order: the API, the agent
-// (which manages this node's containers) and the leader's background work, Raft, and finally the components that they
-// depend on. Containers keep running unless the host is shutting down.
+// serve runs the daemon until ctx is done or a component fails. It then shuts down in this order: the responses from
+// services, the API, the agent (which manages this node's containers) and the leader's background work, Raft, and
+// finally the components that they depend on. Containers keep running unless the host is shutting down.
 func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) {
 	c := live.current()
 	unlock, err := lockDataDir(c.DataDir)
@@ -87,7 +87,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 
 	services := slices.Concat(p.hostServices(), p.listenerServices(listeners))
 	done := make(chan error, 1)
-	go func() { done <- p.daemon.Run(ctx, services...) }()
+	go func() { done <- p.runDaemon(ctx, services) }()
 
 	// This blocks for as long as the daemon runs. Once the agent has stopped, stop the containers if necessary without
 	// waiting for the rest of the daemon, which may be stuck on a network mount that's already gone.
@@ -97,6 +97,21 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		p.stopContainers(shutdownCtx)
 	}
 	return <-done
+}
+
+// runDaemon runs the daemon until it fails, or until ctx is done and the responses from services have finished. All of
+// its services keep running until then, including the one that resets systemd's watchdog.
+func (p *components) runDaemon(ctx context.Context, services []daemon.Service) error {
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+
+	cancelFinish := context.AfterFunc(ctx, func() {
+		p.daemon.FinishResponses(runCtx)
+		stop(context.Cause(ctx))
+	})
+	defer cancelFinish()
+
+	return p.daemon.Run(runCtx, services...)
 }
 
 // hostServices returns the background services that only run on a real host, and not on a simulated node.

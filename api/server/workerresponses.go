@@ -1,0 +1,44 @@
+package server
+
+import (
+	"net/http"
+
+	"berth/api/inflight"
+)
+
+// trackResponse returns the transport with which a worker forwards r, and a function to call once the response has been
+// copied. A restart of this worker waits for the responses that come from containers.
+func (a *API) trackResponse(r *http.Request, toServer http.RoundTripper) (_ http.RoundTripper, end func(), err error) {
+	if !a.isForContainer(r) {
+		return toServer, func() {}, nil
+	}
+
+	response, err := a.Responses.Add(r.Method == http.MethodGet)
+	if err != nil {
+		// Hold the request until berthd exits, as a gateway does. A client that's refused any earlier would use up its
+		// retries before berthd is back.
+		<-r.Context().Done()
+		return nil, nil, err
+	}
+	return trackedTransport{toServer, response}, response.End, nil
+}
+
+// trackedTransport forwards a single request.
+type trackedTransport struct {
+	toServer http.RoundTripper
+	response *inflight.Response
+}
+
+func (t trackedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	res, err := t.toServer.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+
+	if res.StatusCode == http.StatusSwitchingProtocols {
+		t.response.End() // a WebSocket has no end to wait for
+	} else {
+		res.Body = t.response.Body(res.Body)
+	}
+	return res, nil
+}
