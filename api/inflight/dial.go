@@ -13,47 +13,56 @@ type Dialer interface {
 	Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error)
 }
 
-// Dial connects through node. If the connection is for a request to a service, it counts as an open response until
-// it's closed, and Dial returns ErrRestarting once Finish has been called. Other connections are left alone.
+// Dial connects through node. If the connection carries a request to a service, it counts as an open response until
+// it's closed. Once Finish has been called, Dial refuses a request that can be held with ErrRestarting. Other
+// connections still work, but nothing waits for them.
 func (s *Responses) Dial(
 	ctx context.Context, node Dialer, run string, port int, use model.PortUse,
 ) (model.Stream, error) {
-	if !use.IsRequest() {
+	if !use.IsRequest() && use != model.PortPoll {
 		return node.Dial(ctx, run, port, use)
 	}
 
-	// A subscription is known to be a stream, even if the service holds back its headers until the first event.
-	isSubscription := use != model.PortRequest
-	response, err := s.Add(isSubscription)
-	if err != nil {
-		return nil, err
+	response := &Response{set: s}
+	if use.IsRequest() {
+		if err := s.add(response); err != nil {
+			return nil, err
+		}
 	}
-	response.update(func() { response.hasBegun = isSubscription })
 
 	stream, err := node.Dial(ctx, run, port, use)
 	if err != nil {
 		response.End()
 		return nil, err
 	}
-	return &watchedStream{Stream: stream, response: response}, nil
+	return &watchedStream{Stream: stream, use: use, response: response}, nil
 }
 
-// watchedStream is a connection that carries one HTTP request and its response. A node's agent sees only these bytes,
-// so the kind of request is taken from the first ones in each direction.
+// watchedStream is a connection that carries HTTP. A node's agent sees only these bytes, so the kind of request is
+// taken from the first ones in each direction.
 type watchedStream struct {
 	model.Stream
+	use        model.PortUse
 	response   *Response
 	firstWrite sync.Once
 	firstRead  sync.Once
 }
 
 func (s *watchedStream) Write(p []byte) (int, error) {
-	s.firstWrite.Do(func() {
-		if bytes.HasPrefix(p, []byte("GET ")) {
-			s.response.update(func() { s.response.isGet = true })
-		}
-	})
+	s.firstWrite.Do(func() { s.noteRequest(p) })
 	return s.Stream.Write(p)
+}
+
+// noteRequest looks at the start of the first request.
+func (s *watchedStream) noteRequest(head []byte) {
+	s.response.update(func() { s.response.isGet = bytes.HasPrefix(head, []byte("GET ")) })
+
+	// A page's background request can be worth waiting for too, such as the one on which Gradio sends a call's result.
+	// To a service, each has its own connection. To a notebook, they share connections that never end.
+	hasOwnConnection := bytes.Contains(head, []byte("\r\nConnection: close\r\n"))
+	if s.use == model.PortPoll && hasOwnConnection {
+		_ = s.response.set.add(s.response) // fails only if it's too late to be waited for
+	}
 }
 
 func (s *watchedStream) Read(p []byte) (int, error) {

@@ -44,19 +44,25 @@ type Response struct {
 // Add adds the response to a request that's about to be sent. The caller must call its End method. Once Finish has been
 // called, Add returns ErrRestarting.
 func (s *Responses) Add(isGet bool) (*Response, error) {
+	r := &Response{set: s, isGet: isGet}
+	if err := s.add(r); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func (s *Responses) add(r *Response) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.finishing {
-		return nil, ErrRestarting
+		return ErrRestarting
 	}
 	if s.open == nil {
 		s.open = map[*Response]bool{}
 	}
-
-	r := &Response{set: s, isGet: isGet}
 	s.open[r] = true
-	return r, nil
+	return nil
 }
 
 // IsFinishing reports whether Finish has been called.

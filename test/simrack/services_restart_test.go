@@ -123,6 +123,22 @@ func TestRestartLetsResponsesFinish(t *testing.T) {
 	})
 }
 
+// Gradio's page receives the result of a call on a request that looks like a poll.
+func TestRestartLetsAPagesStreamFinish(t *testing.T) {
+	withEachBerthd(t, func(t *testing.T, l *streamLab) {
+		var call sync.WaitGroup
+		call.Go(func() {
+			got := l.caller.call("GET chat.localhost/?count=10&pause=1s", "",
+				"Sec-Fetch-Site", "same-origin", "Sec-Fetch-Mode", "cors")
+			wantResponse(t, got, `^200.*data: done.*<nil>$`)
+		})
+
+		time.Sleep(time.Second)
+		l.restart()
+		call.Wait()
+	})
+}
+
 func TestRestartWaitsForABoundedTime(t *testing.T) {
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		var calls sync.WaitGroup
