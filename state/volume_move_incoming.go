@@ -256,6 +256,10 @@ func (t restorer) restoreVolumeLocations(current View) {
 	}
 
 	for f := range obsoleteFiles.Scan(current, "id") {
+		// A volume that was moved and then deleted is back in its old place now, so that file is needed again.
+		if v := volumeOfFile(t, f.File); v != nil && v.Node == f.Node {
+			continue
+		}
 		obsoleteFiles.Put(t, f)
 	}
 
