@@ -36,7 +36,7 @@ func (r *runner) noteStopRequest(in *input) {
 // isDraining reports whether a stopping service is still finishing its open requests. Draining never outlasts the
 // run's deadline.
 func (in *input) isDraining() bool {
-	if in.openRequests <= 0 || in.assignment == nil {
+	if in.openRequests <= 0 || in.assignment == nil || !in.assignment.Spec.IsService() {
 		return false
 	}
 

@@ -31,7 +31,7 @@ type input struct {
 	killOrphan     bool               // an operator has asked to kill this container, which has no assignment
 	preparing      bool               // a background task is pulling the image or preparing resources
 	probing        bool               // a background task is probing the container
-	openRequests   int                // how many requests the run is serving, if it's a service
+	openRequests   int                // how many requests the run is serving
 	progress       progress
 	now            time.Duration // the time on the boot clock, which is never 0
 }

@@ -89,25 +89,23 @@ type NodeService interface {
 }
 
 // PortUse says when a connection to a container counts as activity for the purposes of the idle timeout.
+//
+// Whatever the use, the node also looks at the response to a GET. If that's a stream, such as server-sent events, it
+// counts as activity while it carries more than heartbeats.
 type PortUse string
 
 const (
 	// PortStream counts as activity while it carries traffic.
 	PortStream PortUse = ""
-	// PortPoll never counts as activity.
+	// PortPoll carries requests that a program sends on its own. They don't count as activity.
 	PortPoll PortUse = "poll"
-	// PortRequest is a single request to a service. It counts as activity, and keeps the service awake, for as long
-	// as it's open. A run that's stopping refuses it.
+	// PortRequest is a single request to a service. It counts as activity, and keeps the service awake, until its
+	// response ends or turns out to be a stream. A run that's stopping refuses it.
 	PortRequest PortUse = "request"
-	// PortEvents is a subscription to a service's events. It starts out like a PortRequest, and after that counts as
-	// activity only when an event arrives.
-	PortEvents PortUse = "events"
-	// PortWebSocket is like a PortStream to a service, except that even a small message counts as activity.
-	PortWebSocket PortUse = "websocket"
 )
 
 // IsRequest reports whether this kind of connection wakes a sleeping service.
-func (u PortUse) IsRequest() bool { return u == PortRequest || u == PortEvents }
+func (u PortUse) IsRequest() bool { return u == PortRequest }
 
 // Stream is a bidirectional connection whose write side can be closed on its own.
 type Stream interface {

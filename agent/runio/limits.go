@@ -3,6 +3,7 @@ package runio
 import (
 	"context"
 	"maps"
+	"math"
 	"sync"
 	"time"
 
@@ -31,6 +32,9 @@ var (
 	dialRequests    = requestKind{"port connections", 1024}
 	serviceRequests = requestKind{"requests", 1024}
 	logRequests     = requestKind{"log streams", 64}
+
+	// busyConnections are those that a run is working on. Each of them already counts toward one of the limits above.
+	busyConnections = requestKind{"busy connections", math.MaxInt}
 )
 
 // limiter limits users' requests to each run. The zero value is ready to use.
@@ -91,7 +95,7 @@ func (l *limiter) hasTraffic(run string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.runs[run]
-	return r != nil && r.traffic.isRecent()
+	return r != nil && (r.open[busyConnections] > 0 || r.traffic.isRecent())
 }
 
 // waitForStart waits until the rate limit allows the run to start another command.

@@ -5,7 +5,6 @@ package runio
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"berth/internal/keylock"
@@ -19,8 +18,8 @@ type Runs interface {
 	WaitUntilSynced(ctx context.Context) error
 	// CheckRunning returns an error unless the run's container is running.
 	CheckRunning(ctx context.Context, run string) error
-	// AdmitRequest is called for each request to a service, after it's been counted in OpenRequests. It fails if the
-	// run is stopping.
+	// AdmitRequest is called for each request or stream after it's been counted in OpenRequests. It fails if the run is
+	// stopping.
 	AdmitRequest(run string) error
 	// HasEnded reports whether the run's process has exited, or will never start.
 	HasEnded(run string) bool
@@ -61,14 +60,27 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 		return nil, err
 	}
 
-	end, err := s.openConnection(run, use)
+	kind := dialRequests
+	if use.IsRequest() {
+		kind = serviceRequests
+	}
+	release, err := s.limits.open(run, kind)
 	if err != nil {
 		return nil, err
 	}
 
+	work := &work{begin: func() (func(), error) { return s.beginWork(run) }}
+	if use.IsRequest() {
+		if err := work.start(); err != nil {
+			release()
+			return nil, err
+		}
+	}
+
 	conn, err := s.connect(ctx, run, port, use)
 	if err != nil {
-		end()
+		work.close()
+		release()
 		if errors.Is(err, errBacklogFull) {
 			return nil, err
 		}
@@ -76,46 +88,12 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 			"can't connect to port %d in the container: %v", port, s.cfg.Runs.Redact(run, err)).
 			Advise("Check that your app is listening on that port")
 	}
-	return &countedStream{Conn: conn, use: use, traffic: s.limits.trafficOf(run), end: end}, nil
+	return &countedStream{Conn: conn, use: use, traffic: s.limits.trafficOf(run), work: work, release: release}, nil
 }
 
-// eventsRequestTime is how long an event stream counts as an open request.
-const eventsRequestTime = time.Minute
-
-// openConnection counts a connection toward the run's limits until end is called. Which limit applies depends on use.
-func (s *Server) openConnection(run string, use model.PortUse) (end func(), err error) {
-	if use == model.PortRequest {
-		return s.openRequest(run)
-	}
-
-	endStream, err := s.limits.open(run, dialRequests)
-	if err != nil {
-		return nil, err
-	}
-	if use != model.PortEvents {
-		return endStream, nil
-	}
-
-	// An event stream also counts as a request to the service. It can stay open indefinitely, so it stops counting as
-	// one after eventsRequestTime.
-	endRequest, err := s.openRequest(run)
-	if err != nil {
-		endStream()
-		return nil, err
-	}
-	timer := time.AfterFunc(eventsRequestTime, endRequest)
-
-	return func() {
-		timer.Stop()
-		endRequest()
-		endStream()
-	}, nil
-}
-
-// openRequest admits a request to a service, and counts it as open until end is called. It's safe to call end more
-// than once.
-func (s *Server) openRequest(run string) (end func(), err error) {
-	release, err := s.limits.open(run, serviceRequests)
+// beginWork counts a connection in OpenRequests until end is called. It fails if the run is stopping.
+func (s *Server) beginWork(run string) (end func(), err error) {
+	release, err := s.limits.open(run, busyConnections)
 	if err != nil {
 		return nil, err
 	}
@@ -125,14 +103,16 @@ func (s *Server) openRequest(run string) (end func(), err error) {
 	}
 
 	traffic := s.limits.trafficOf(run)
-	return sync.OnceFunc(func() {
+	traffic.noteUse()
+	return func() {
 		traffic.noteUse()
 		release()
-	}), nil
+	}, nil
 }
 
-// OpenRequests returns the number of requests that a service is working on.
-func (s *Server) OpenRequests(run string) int { return s.limits.count(run, serviceRequests) }
+// OpenRequests returns the number of requests that a run is working on, including the streams that have recently
+// carried a message.
+func (s *Server) OpenRequests(run string) int { return s.limits.count(run, busyConnections) }
 
 // LastUse returns when a user last used a run, in the sense of HasTraffic. It may be zero if HasTraffic is false.
 func (s *Server) LastUse(run string) time.Time { return s.limits.trafficOf(run).lastUse() }

@@ -97,6 +97,7 @@ type Gate struct {
 	pollTransport    *http.Transport    // like webAppTransport, for requests that don't reset an instance's idle timeout
 	flights          singleflight.Group // deduplicates work for requests that are waiting for a service
 	bodies           heldBodies         // counts the bytes of the service request bodies in memory
+	closedStreams    closedStreams      // streams that were closed because their service went to sleep
 	keyUsage         keyUsage           // when each API key was last used
 	visits           recentVisits       // recently audited accesses to other users' instances
 	rateLimiter      rateLimiter        // limits each API key, and each address without a valid key

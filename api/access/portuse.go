@@ -8,26 +8,63 @@ import (
 	"berth/model"
 )
 
+// This file decides which requests were sent on purpose, and so wake a service. That's all that a request can tell.
+// How long it then keeps an instance busy depends on its response, which the node judges (see agent/runio/stream.go).
+
 // portUse says how a request to one of an instance's ports counts toward its idle timeout.
 func portUse(r *http.Request, inst *model.Instance) model.PortUse {
-	var more []string
-	if p := inst.Spec.Probe; p != nil && p.HTTPPath != "/" {
-		more = append(more, p.HTTPPath)
-	}
-	if len(inst.Spec.Models) > 0 || !inst.Spec.IsService() { // chat UIs keep asking for the list
-		more = append(more, modelLists...)
-	}
-	body, isRead := r.Body.(*heldBody)
-	isSubscription := r.Method == http.MethodGet && strings.HasPrefix(r.Header.Get("Accept"), "text/event-stream")
-	switch {
-	case polling.IsPoll(r, more...), isRead && polling.IsRPCPing(body.data):
+	if polling.IsPoll(r, statusPaths(inst)...) || isRPCPing(r) || resumesEvents(r) {
 		return model.PortPoll
-	case isWebSocket(r):
-		return model.PortWebSocket
-	case isSubscription && r.Header.Get("Last-Event-Id")+r.Header.Get("Mcp-Session-Id") != "": // clients reconnect on their own
-		return model.PortStream
-	case isSubscription:
-		return model.PortEvents
 	}
 	return model.PortRequest
 }
+
+// serviceUse is like portUse, for a request that could wake a service.
+func (g *Gate) serviceUse(r *http.Request, inst *model.Instance) model.PortUse {
+	// A forgotten tab keeps reopening its WebSocket. A script's WebSocket looks the same, down to the Origin header,
+	// but comes with a key instead of a cookie.
+	if isWebSocket(r) && hasBrowserSession(r) {
+		return model.PortPoll
+	}
+	if g.isReconnect(r, inst) {
+		return model.PortPoll
+	}
+	return portUse(r, inst)
+}
+
+// statusPaths returns the paths that programs poll on this instance, besides the usual ones.
+func statusPaths(inst *model.Instance) []string {
+	var paths []string
+	if probe := inst.Spec.Probe; probe != nil && probe.HTTPPath != "/" {
+		paths = append(paths, probe.HTTPPath)
+	}
+
+	// Chat UIs keep asking for the list of models. It has to wake a service only if berth can't answer in its place.
+	if len(inst.Spec.Models) > 0 || !inst.Spec.IsService() {
+		paths = append(paths, modelLists...)
+	}
+	return paths
+}
+
+// isRPCPing reports whether a request is an MCP client's ping. It's false unless the body has been read into memory.
+func isRPCPing(r *http.Request) bool {
+	body, inMemory := r.Body.(*heldBody)
+	return inMemory && polling.IsRPCPing(body.data)
+}
+
+// resumesEvents reports whether a request says that it reopens a stream of events, which clients do on their own.
+func resumesEvents(r *http.Request) bool {
+	wantsEvents := r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	hasSession := r.Header.Get("Last-Event-Id") != "" || r.Header.Get("Mcp-Session-Id") != ""
+	return wantsEvents && hasSession
+}
+
+// hasBrowserSession reports whether a request was authenticated with a cookie.
+func hasBrowserSession(r *http.Request) bool {
+	_, s, _ := sessionOf(r.Context()) // on error, s.ID is empty
+	return s.ID != ""
+}
+
+// adviceForPolls explains why a request that isn't a model.PortRequest was refused.
+const adviceForPolls = "Health checks, background requests from web pages and automatic reconnects don't wake a " +
+	"service. To wake it, reload the page or send another request"

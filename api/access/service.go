@@ -34,7 +34,7 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 		gate:    g,
 		service: inst.ID,
 		caller:  callerOf(r),
-		use:     portUse(r, inst),
+		use:     g.serviceUse(r, inst),
 		isPage:  mount == "" && wantsPage(r),
 	}
 	conn, err := held.try(ctx, g.api.Cluster.View())
@@ -53,7 +53,9 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 	}
 	defer conn.Close()
 
-	g.forward(w, r, &inst.Spec.Ports[0], conn, mount)
+	response := g.newServiceResponse(w, r, inst)
+	defer response.finish()
+	g.forward(response, r, &inst.Spec.Ports[0], conn, mount)
 	return nil
 }
 

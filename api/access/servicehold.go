@@ -85,7 +85,7 @@ func (h *heldRequest) try(ctx context.Context, v state.View) (net.Conn, error) {
 	}
 	if !h.use.IsRequest() {
 		return nil, notReady(v, inst).
-			Advise("Health checks, background requests from web pages and WebSockets don't wake a service")
+			Advise(adviceForPolls)
 	}
 
 	var err error

@@ -30,7 +30,7 @@ func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
 	acceptKeyAsPassword(r)
 	r = r.WithContext(g.Authenticate(r))
 	if err := g.serveServicePath(w, r); err != nil {
-		g.refuseAPIClient(w, r, err)
+		g.refuseOnServicePath(w, r, err)
 	}
 }
 

@@ -154,14 +154,14 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	n, ok := parseWebAppName(query.Get("app"))
 	if !ok {
-		g.api.WriteError(w, r, errNoWebApp)
+		g.refuseVisitor(w, r, n, errNoWebApp)
 		return
 	}
 
 	if r.TLS != nil && g.config.PublicURL.Host == "" {
 		err := model.Errorf(model.CodeNotFound, "web apps aren't reachable remotely because no domain is configured").
 			Advise("Use `berth port-forward INSTANCE PORT`, or ask an operator to set up a domain")
-		g.api.WriteError(w, r, err)
+		g.refuseVisitor(w, r, n, err)
 		return
 	}
 

@@ -169,7 +169,9 @@ func isRootServiceWorker(r *http.Request) bool {
 func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppName, err error) {
 	status := g.api.StatusOf(err)
 	switch {
-	case !wantsPage(r):
+	case isBackgroundRequest(r) && status == http.StatusServiceUnavailable:
+		writeText(w, status, err)
+	case !showsResponse(r):
 		g.refuseAPIClient(w, r, err)
 	case errors.Is(err, errNoLogin):
 		query := url.Values{"app": {n.label}, "to": {r.URL.RequestURI()}}
@@ -180,7 +182,7 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 		// If the instance might still start, make the browser reload. Other errors, such as a budget or a limit
 		// that blocks the start, get no reload: a forgotten tab would wake the service as soon as the budget resets.
 		mightStillStart := status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict
-		if mightStillStart {
+		if mightStillStart && r.Method == http.MethodGet { // a reload wouldn't submit a form again
 			m.Next = localPath(r.URL.RequestURI())
 		}
 		writePage(w, status, m)

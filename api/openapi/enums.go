@@ -250,8 +250,6 @@ var enums = map[string][]string{
 	"berth/model.PortUse": {
 		"poll",
 		"request",
-		"events",
-		"websocket",
 	},
 	"berth/model.RDMALink": {
 		"InfiniBand",

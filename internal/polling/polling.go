@@ -1,5 +1,6 @@
 // Package polling recognizes HTTP requests that programs send on a timer and that do no work, such as health checks.
-// Such polls don't count as activity, so they don't wake a service or keep an instance from being idle.
+// Such polls don't count as activity, so they don't wake a service or keep an instance from being idle. Neither do the
+// heartbeats in a stream, which this package also recognizes.
 package polling
 
 import (
@@ -56,9 +57,14 @@ func IsRawPoll(data []byte) bool {
 // MaxHeartbeat is the size of the largest message that can be a heartbeat, in bytes.
 const MaxHeartbeat = 125
 
-// heartbeat matches the keepalive messages of Socket.IO, MCP, GraphQL and most handwritten protocols.
-var heartbeat = regexp.MustCompile(`(?i)^[\s"]*(\d?|p[io]ng|heartbeat|keep.?alive)[\s"]*$` +
-	`|"(method|type|event|action|op)"\s*:\s*"(p[io]ng|heartbeat|keep.?alive)"`)
+// heartbeatWord matches the usual names for a heartbeat.
+const heartbeatWord = `(p[io]ng|heartbeat|(keep.?)?alive)`
+
+// heartbeat matches the keepalive messages of Socket.IO, MCP, GraphQL, Gradio and most handwritten protocols.
+var heartbeat = regexp.MustCompile(`(?i)` +
+	`^[\s"]*(\d?|` + heartbeatWord + `)[\s"]*$` + // nothing, a digit or the bare word
+	`|"(method|type|event|action|op|msg)"\s*:\s*"` + heartbeatWord + `"` + // a JSON message of that type
+	`|"result"\s*:\s*\{\s*\}`) // the answer to a JSON-RPC ping
 
 // isHeartbeat reports whether a message only keeps a session alive.
 func isHeartbeat(message []byte) bool {
@@ -68,50 +74,4 @@ func isHeartbeat(message []byte) bool {
 // IsRPCPing reports whether a request body is a JSON-RPC ping, as MCP clients send.
 func IsRPCPing(body []byte) bool {
 	return isHeartbeat(body) && bytes.Contains(body, []byte(`"jsonrpc"`))
-}
-
-// IsWebSocketMessage reports whether a client's write begins with a text or binary frame that isn't a heartbeat
-// (RFC 6455, section 5.2).
-func IsWebSocketMessage(data []byte) bool {
-	const (
-		opcodeBits   = 0x0f
-		opcodeText   = 1
-		opcodeBinary = 2
-		maskedBit    = 0x80
-		maskOffset   = 2
-		maskLen      = 4
-		headerLen    = maskOffset + maskLen // for a short frame from a client
-	)
-	if len(data) < headerLen {
-		return false
-	}
-
-	opcode := data[0] & opcodeBits
-	isData := opcode == opcodeText || opcode == opcodeBinary
-	if !isData || data[1]&maskedBit == 0 {
-		return false
-	}
-
-	// Only a write that is exactly one short frame can be a heartbeat.
-	payloadLen := int(data[1] &^ maskedBit)
-	if len(data) != headerLen+payloadLen {
-		return true
-	}
-
-	// Unmask the payload.
-	message := bytes.Clone(data[headerLen:])
-	for i := range message {
-		message[i] ^= data[maskOffset+i%maskLen]
-	}
-	return !isHeartbeat(message)
-}
-
-// HasEvent reports whether part of a server-sent event stream contains anything besides comments and heartbeats.
-func HasEvent(data []byte) bool {
-	for line := range bytes.Lines(data) {
-		if message, ok := bytes.CutPrefix(line, []byte("data:")); ok && !isHeartbeat(message) {
-			return true
-		}
-	}
-	return false
 }

@@ -1,0 +1,77 @@
+package runio
+
+import (
+	"sync"
+	"time"
+)
+
+// streamQuietTime is how long a stream still counts as an open request after its last message.
+const streamQuietTime = time.Minute
+
+// work tracks whether a run is working on a connection. While it is, the connection counts as an open request, which
+// keeps a service awake and delays its sleep. It's safe for concurrent use.
+type work struct {
+	// begin counts the connection as an open request until end is called. It fails if the run is stopping.
+	begin func() (end func(), err error)
+
+	mu     sync.Mutex
+	end    func()      // nil while the connection doesn't count
+	quiet  *time.Timer // ends the work on a stream; nil for other connections
+	closed bool
+}
+
+// start counts the connection until it's closed, or until extend sets a time limit. Call it first, if at all.
+func (w *work) start() (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.end, err = w.begin()
+	return err
+}
+
+// extend counts a stream for the next streamQuietTime. It does nothing if the stream had gone quiet and its run is
+// stopping.
+func (w *work) extend() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.closed {
+		return
+	}
+	if w.end == nil {
+		end, err := w.begin()
+		if err != nil {
+			return
+		}
+		w.end = end
+	}
+
+	if w.quiet == nil {
+		w.quiet = time.AfterFunc(streamQuietTime, w.pause)
+	} else {
+		w.quiet.Reset(streamQuietTime)
+	}
+}
+
+// pause stops counting the connection until the next call to extend.
+func (w *work) pause() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.quiet != nil {
+		w.quiet.Stop()
+	}
+	if w.end != nil {
+		w.end()
+		w.end = nil
+	}
+}
+
+// close stops counting the connection for good.
+func (w *work) close() {
+	w.mu.Lock()
+	w.closed = true
+	w.mu.Unlock()
+
+	w.pause()
+}
