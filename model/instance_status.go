@@ -86,7 +86,10 @@ func (i *Instance) bareStatusPhrase(run *RunSummary) string {
 		}
 		return "is starting"
 	}
-	if i.Status == StatusRunning && i.Desired == DesiredStopped {
+
+	// The owner of a service that's going to sleep still wants it running.
+	goingToSleep := i.IsService && i.Reason == "stopping"
+	if i.Status == StatusRunning && (i.Desired == DesiredStopped || goingToSleep) {
 		return "is stopping"
 	}
 	return "is " + strings.ToLower(jobStatus)

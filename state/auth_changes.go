@@ -20,7 +20,7 @@ func mayNarrowAccess(cmd Command, by model.Role) bool {
 		// These use up a join token, or change which nodes receive the cluster's key.
 		return true
 	case *CreateInstance, *StartInstance, *StopInstance, *RestartInstance, *KeepInstance, *EnterInstance, *WakeService,
-		*StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer,
+		*SleepService, *StartExternal, *RenewExternal, *EndExternal, *StartStep, *EndStep, *StoreAnswer,
 		*CreateKey, *CreateToken, *PutTemplate,
 		*CordonNode, *AcceptNode, *MoveVolume, *BackUpVolume, *RestoreVolume:
 		// These are harmless.

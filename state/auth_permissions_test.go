@@ -27,6 +27,7 @@ var rolesActions = []rolesAction{
 			"restart i-WHOSE run=new", "extend i-WHOSE", "KeepInstance ID=i-WHOSE", "delete i-WHOSE", "PruneJobs Workspace=w1 Jobs=i-WHOSE"}},
 	{"Open web apps that others have shared (audited)", []string{"EnterInstance ID=i-WHOSE Entrance=page"}},
 	{"Call and wake a service that isn't shared", []string{"WakeService ID=svc-WHOSE"}},
+	{"Put a service to sleep", []string{"SleepService ID=svc-WHOSE"}},
 	{"Attach, keep and delete a detached volume",
 		[]string{"create new in=w1 home=/home volume=v-WHOSE", "keep-volume v-WHOSE", "remove-volume v-WHOSE"}},
 	{"Move and back up a volume, and restore, browse and delete its backups", []string{"MoveVolume ID=v-WHOSE", "BackUpVolume ID=v-WHOSE",

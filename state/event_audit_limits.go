@@ -61,7 +61,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 		return auditOwnWork
 	case *DrainDevice, *EnableDevice: // a monitoring tool may keep repeating these
 		return auditOwnWork
-	case *StopInstance, *DeleteInstance, *RemoveVolume:
+	case *StopInstance, *SleepService, *DeleteInstance, *RemoveVolume:
 		if owner == t.env.Principal {
 			return auditOwnWork
 		}

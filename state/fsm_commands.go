@@ -191,6 +191,7 @@ var commandKinds = map[Type]commandKind{
 	970: forAll(&ClearCaches{}),
 
 	1000: forAll(&WakeService{}),
+	1001: forAll(&SleepService{}),
 	1007: forSystem(&AnnounceOutage{}),
 }
 

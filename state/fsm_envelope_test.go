@@ -303,6 +303,7 @@ func sampleCommands() []Command {
 		&FinishSetup{Job: "j1", Run: "r1", Digest: "sha256:1", Blobs: []model.ImageBlob{{Digest: "sha256:2", Bytes: 1}},
 			Setup: model.SetupImage{Key: "k", Notice: "n"}, Failure: "m"},
 		&AnnounceOutage{ID: "i1", Reason: model.OutageQueued, Message: "m"},
+		&SleepService{ID: "i1"},
 	}
 }
 

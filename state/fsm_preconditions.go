@@ -83,7 +83,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 	case *UpdateProject, *DeleteProject:
 		return projects.Get(t, "id", id)
 	case *StartInstance, *StopInstance, *RestartInstance, *UpdateInstance, *KeepInstance, *TransferInstance,
-		*DeleteInstance:
+		*SleepService, *DeleteInstance:
 		return instances.Get(t, "id", id)
 	case *KeepVolume, *TransferVolumeOwnership, *RemoveVolume, *MoveVolume:
 		return volumes.Get(t, "id", id)

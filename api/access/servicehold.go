@@ -84,8 +84,7 @@ func (h *heldRequest) try(ctx context.Context, v state.View) (net.Conn, error) {
 		return h.connect(ctx, v, inst, run)
 	}
 	if !h.use.IsRequest() {
-		return nil, notReady(v, inst).
-			Advise(adviceForPolls)
+		return nil, notReady(v, inst).Advise(adviceForPolls)
 	}
 
 	var err error

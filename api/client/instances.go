@@ -34,6 +34,11 @@ func (c *Client) StopInstance(ctx context.Context, ref string) (*model.Instance,
 	return c.Instances.Do(ctx, ref, "stop")
 }
 
+// SleepService puts a service to sleep once its open requests have finished. A sleeping service is unchanged.
+func (c *Client) SleepService(ctx context.Context, ref string) (*model.Instance, error) {
+	return c.Instances.Do(ctx, ref, "sleep")
+}
+
 // RestartInstance stops an instance and starts it again.
 func (c *Client) RestartInstance(ctx context.Context, ref string) (*model.Instance, error) {
 	return c.Instances.Do(ctx, ref, "restart")

@@ -37,6 +37,8 @@ func registerInstanceActions(r *api.Router) {
 		"Start a stopped or failed instance", startInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/stop", "stop-instance",
 		"Stop an instance", onInstance(StopCommand), api.Conditional)
+	api.AddObject(r, "POST /instances/{id}/sleep", "sleep-instance",
+		"Put a service to sleep until its next request", onInstance(sleepCommand), api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/restart", "restart-instance",
 		"Restart an instance", restartInstance, api.Conditional)
 	api.AddObject(r, "POST /instances/{id}/keep", "keep-instance",
@@ -71,6 +73,10 @@ func (o PullOption) chooseDigest(ctx context.Context, v *api.View, inst *model.I
 // StopCommand builds the command that stops an instance.
 func StopCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.StopInstance{ID: inst.ID}, nil
+}
+
+func sleepCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
+	return &state.SleepService{ID: inst.ID}, nil
 }
 
 func restartInstance(ctx context.Context, v *api.View, in *restartInput) (*model.Instance, error) {

@@ -98,6 +98,8 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while another rank in its gang, or a job that it submitted, is active"
 	case !run.KeptUntil.Before(stop):
 		return "idle stop postponed until " + words.Time(run.KeptUntil)
+	case run.Spec.IsService():
+		return "will go to sleep around " + words.Time(stop) + " unless it gets a request"
 	}
 	return "will be stopped around " + words.Time(stop) + " if it stays idle"
 }

@@ -162,7 +162,9 @@ func (b *builder) redact(r timeline.LaneRun) timeline.LaneRun {
 
 	// A job array's tasks exist for as long as the array does, so look up the array for a task.
 	instanceID := cmp.Or(r.ArrayID, r.Instance)
-	if b.view.Instance(instanceID) == nil {
+	if inst := b.view.Instance(instanceID); inst != nil {
+		r.IsService = inst.Spec.IsService()
+	} else {
 		r.Instance = ""
 		r.ArrayID = ""
 	}

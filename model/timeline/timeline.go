@@ -74,6 +74,7 @@ type LaneRun struct {
 	WorkspaceSlug string        `json:"workspace_slug,omitempty"`
 	Project       string        `json:"project,omitempty" doc:"project title"`
 	Kind          model.RunKind `json:"kind,omitempty"`
+	IsService     bool          `json:"service,omitempty" doc:"whether the instance is a service; omitted if it was deleted"`
 	Array         string        `json:"array,omitempty" doc:"name of the task's array"`
 	ArrayID       string        `json:"array_id,omitempty" doc:"array ID; omitted if the job isn't in an array or the array was deleted"`
 	Phase         model.Phase   `json:"phase,omitempty"`

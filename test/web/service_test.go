@@ -3,7 +3,6 @@ package web
 import (
 	"net/url"
 	"os/exec"
-	"strings"
 	"testing"
 
 	"berth/test/support/browser"
@@ -46,18 +45,11 @@ func TestSleepingService(t *testing.T) {
 	screenshot("service-awake")
 
 	putToSleep := func() {
-		for _, args := range []string{"admin node drain a100-a --now", "admin node undrain a100-a"} {
-			berth := exec.Command(daemon.Binary("berth"), strings.Fields(args)...)
-			berth.Env = append([]string{"HOME=" + t.TempDir()}, demo.Env...)
-			if out, err := berth.CombinedOutput(); err != nil {
-				t.Fatalf("berth %s: %v: %s", args, err, out)
-			}
-			p.do(args, browser.SeeText("Your service has been asleep"))
-		}
+		p.do("Sleep", browser.ClickText("Sleep"), browser.SeeText("Your service has been asleep"), browser.SeeText("put to sleep by tern"))
 	}
 	putToSleep()
 	p.do("Start wakes it", browser.ClickText("Start"), browser.SeeText("Your service has been running"))
 	putToSleep()
-	p.do("Stop ends the sleep", browser.ClickText("Stop"), browser.SeeText("Your service is stopped (requested by tern). Requests won't start it."),
+	p.do("Stop ends the sleep", browser.ClickText("Stop and disable waking"), browser.SeeText("Your service is stopped (requested by tern). Requests won't start it."),
 		browser.WaitFor(`!document.body.innerText.includes("Open web app")`))
 }

@@ -46,7 +46,14 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 			}
 			inst = latest
 		}
-		return printState(ctx, a, cl, inst)
+		if err := printState(ctx, a, cl, inst); err != nil {
+			return err
+		}
+
+		if inst.IsService && inst.Desired == model.DesiredStopped && a.IsForPeople() {
+			a.PrintNote("  Requests won't wake it until it's started again. berth sleep leaves waking on.")
+		}
+		return nil
 	}
 
 	if act.targetPhase == "running" && len(refs) > 1 {
@@ -87,9 +94,24 @@ func instanceStopCommand(a *cli.App) *cobra.Command {
 		Long: `Stop instances or cancel jobs. Volumes are kept for the next start.
 
 Processes get SIGTERM, then SIGKILL after the template's grace period. A canceled job
-leaves the queue and isn't retried.`,
+leaves the queue and isn't retried.
+
+Requests don't wake a stopped service. To free its GPUs only until the next request,
+use berth sleep.`,
 		Example: `  berth stop demo --wait`,
 	}, instanceAction{apply: (*client.Client).StopInstance, targetPhase: "stopped", confirmVerb: "Stop"})
+}
+
+func serviceSleepCommand(a *cli.App) *cobra.Command {
+	return instanceActionCommand(a, cobra.Command{
+		Use:   "sleep NAME...",
+		Short: "Put services to sleep until their next request",
+		Long: `Put services to sleep now, instead of waiting for their idle timeout. Open requests get
+up to ten minutes to finish. The next request wakes a service again.
+
+To keep requests from waking a service, use berth stop.`,
+		Example: `  berth sleep qwen --wait`,
+	}, instanceAction{apply: (*client.Client).SleepService, targetPhase: "stopped"})
 }
 
 func instanceRestartCommand(a *cli.App) *cobra.Command {

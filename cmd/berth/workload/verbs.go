@@ -27,7 +27,7 @@ func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 // ManagingCommands returns the remaining top-level commands for instances and jobs, such as get, set and restart.
 func ManagingCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
-		getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),
+		getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), serviceSleepCommand(a), waitCommand(a),
 		keepCommand(a), transferCommand(a), jobCommand(a), initCommand(a),
 	}
 }

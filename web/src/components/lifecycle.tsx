@@ -17,7 +17,7 @@ import { Menu } from "./menu";
 import { deletionTime, filesAfterDeletion, Lifetime } from "./retention";
 import { Settings } from "./settings";
 import { isSleeping, statusOf } from "./status";
-import { stopWithUndo } from "./stop";
+import { sleep, stopWithUndo } from "./stop";
 
 interface LifecycleProps {
   instance: Instance;
@@ -51,11 +51,11 @@ const isStarted = ({ desired, status }: Instance) =>
   desired === "running" && (status === "RUNNING" || status === "PENDING");
 
 /**
- * The Stop and Start buttons. Stop takes effect immediately and can be undone.
+ * The Sleep, Stop and Start buttons. Stop takes effect immediately and can be undone.
  *
- * A sleeping service (one that stopped while idle, and starts on the next request) shows both buttons, because Stop
- * keeps requests from waking it. A job that succeeded has no Start button, because running it again would overwrite
- * its results. "Rerun…" submits a copy instead.
+ * A sleeping service (one that stopped while idle, and starts on the next request) shows both Stop and Start, because
+ * Stop keeps requests from waking it. A job that succeeded has no Start button, because running it again would
+ * overwrite its results. "Rerun…" submits a copy instead.
  */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
   // An array has a Retry button instead of Start, which runs its failed and canceled tasks again.
@@ -63,15 +63,18 @@ function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPri
   const unfinished = arrayCounts ? arrayCounts.failed + arrayCounts.cancelled : 0;
 
   const canStop = isStarted(instance) || isSleeping(instance);
+  const canSleep = instance.service && isStarted(instance) && instance.reason !== "stopping";
   const canStart = !isStarted(instance) && !arrayCounts && statusOf(instance) !== "SUCCEEDED";
   const startKind = isPrimary && instance.status !== "RUNNING" ? "primary" : "plain";
 
   const onStop = () => stopWithUndo([instance]).then(onChange);
+  const onSleep = () => sleep(instance).then(onChange);
   const onStart = () => start(instance).then(onChange);
 
   return (
     <>
-      {canStop && <Action run={onStop}>Stop</Action>}
+      {canSleep && <Action run={onSleep}>Sleep</Action>}
+      {canStop && <Action run={onStop}>{instance.service ? "Stop and disable waking" : "Stop"}</Action>}
       {canStart && (
         <Action kind={startKind} run={onStart}>
           Start

@@ -1,4 +1,4 @@
-// Stopping instances, with Undo.
+// Stopping instances, with Undo, and putting services to sleep.
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../api";
@@ -6,7 +6,6 @@ import { count, listOf } from "../format";
 import type { Instance } from "../model";
 import { isMe } from "../people";
 import { Dialog } from "./controls";
-import { isSleeping } from "./status";
 import { toast } from "./toasts";
 
 interface QuestionProps {
@@ -48,6 +47,15 @@ export async function stopWithUndo(instances: Instance[]) {
     if (result.status === "rejected") throw result.reason;
   }
 }
+
+/** Puts a service to sleep. It needs no confirmation or Undo, because no request is lost. */
+export async function sleep(instance: Instance) {
+  await bodyOf(api.POST("/berth/v1/instances/{id}/sleep", paramsOf(instance)));
+  toast(`${instance.name} will sleep until the next request.`);
+}
+
+/** Frees the GPUs of an idle instance. A service goes to sleep, because stopping it would lock out its callers. */
+export const releaseIdle = (instance: Instance) => (instance.service ? sleep(instance) : stopWithUndo([instance]));
 
 /** Shows the confirmation dialog, and waits for the user's answer. */
 async function askToStop(instances: Instance[]): Promise<boolean> {
@@ -99,7 +107,8 @@ function Question({ instances, answer }: QuestionProps) {
   const others = instances.filter(({ owner }) => !isMe(owner));
   const owners = [...new Set(others.map(({ owner }) => owner))];
   const verb = others.length === 1 ? "belongs" : "belong";
-  const effect = instances.every(isSleeping) ? "Requests will no longer wake it." : "This stops all running processes.";
+  const onlyServices = instances.every(({ service }) => service);
+  const effect = onlyServices ? "Requests will no longer wake it." : "This stops all running processes.";
 
   return (
     <Dialog title={`Stop ${nameOf(instances)}?`} onClose={() => answer(false)}>

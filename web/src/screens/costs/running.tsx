@@ -6,7 +6,7 @@ import { Avatar } from "../../components/badges";
 import { Action } from "../../components/controls";
 import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
-import { stopWithUndo } from "../../components/stop";
+import { releaseIdle } from "../../components/stop";
 import { readInstances, useDevices, useDeviceMetrics } from "../../data";
 import { count, hourly, when } from "../../format";
 import { countRunGpus } from "../../gangs";
@@ -110,8 +110,8 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
         <LiveAmount micro={cost} perHour={rate} />
       </b>
       {isMe(instance.owner) && canChange(instance) && (
-        <Action small run={() => stopWithUndo([instance])}>
-          Stop
+        <Action small run={() => releaseIdle(instance)}>
+          {instance.service ? "Sleep" : "Stop"}
         </Action>
       )}
     </li>

@@ -1,7 +1,7 @@
 // The "Needs attention" items for runs that are holding GPUs without using them.
 import { LiveAmount } from "../../components/amount";
 import { Action } from "../../components/controls";
-import { stopWithUndo } from "../../components/stop";
+import { releaseIdle } from "../../components/stop";
 import { readInstance } from "../../data";
 import { count, hourly, when } from "../../format";
 import { sumOf } from "../../lists";
@@ -112,7 +112,7 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
   );
 }
 
-/** Returns a button that stops an idle run. There's no button if some of the run's GPUs are still busy. */
+/** Returns a button that frees an idle run's GPUs. There's no button if some of them are still busy. */
 function stopButton({ run, spans }: IdleRun) {
   const isReadOnly = !me.value || me.value.read_only;
   const hasBusyGpus = countGpus(spans) < run.gpus.length;
@@ -120,12 +120,12 @@ function stopButton({ run, spans }: IdleRun) {
 
   const stop = async () => {
     const instance = await readInstance(run.instance!);
-    if (instance) await stopWithUndo([instance]);
+    if (instance) await releaseIdle(instance);
   };
 
   return (
     <Action key={run.run} small run={stop}>
-      Stop
+      {run.service ? "Sleep" : "Stop"}
     </Action>
   );
 }
