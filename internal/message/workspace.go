@@ -7,7 +7,7 @@ import (
 // WorkspaceCommands lists the berth commands that act on a workspace, separated by "|". A test in the client checks
 // it against the real commands.
 const WorkspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|" +
-	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|" +
+	"key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|sleep|ssh|ssh-config|ssh-key|" +
 	"start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace"
 
 var workspaceCommand = regexp.MustCompile(`(^|[ (])berth (` + WorkspaceCommands + `)\b`)

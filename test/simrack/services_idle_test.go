@@ -199,6 +199,20 @@ func TestNotebookStaysUpDuringACall(t *testing.T) {
 		page := openTab(t, anna, "nb")
 		wantResponse(t, page.fetch("/progress"), `^200.*process_completed`)
 
+		// Unlike a service, a notebook doesn't wait for its streams when it restarts.
+		var call sync.WaitGroup
+		call.Go(func() {
+			if got := page.fetch("/progress"); strings.Contains(got, `"index":3`) {
+				t.Error("a stream delayed the restart")
+			}
+		})
+		time.Sleep(20 * time.Second)
+		anna.Berth("restart", "nb")
+		call.Wait()
+		run, _ = anna.AwaitRunning("nb", 2)
+		h.Containers.SetCores(run.ID, 0)
+		time.Sleep(serverLoadTime)
+
 		if got := page.fetch("/heartbeat"); strings.Contains(got, "process_completed") {
 			t.Error("heartbeats kept the notebook running for a day")
 		}

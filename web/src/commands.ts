@@ -43,7 +43,7 @@ export function berth(verb: string, instance: Instance, rest = ""): string {
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
 /** The subcommands that depend on a workspace. A CLI test checks this list against the real commands. */
-const workspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
+const workspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|sleep|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
 
 /** Matches "berth " when it's followed by one of workspaceCommands. */
 const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");

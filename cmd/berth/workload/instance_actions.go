@@ -51,7 +51,7 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 		}
 
 		if inst.IsService && inst.Desired == model.DesiredStopped && a.IsForPeople() {
-			a.PrintNote("  Requests won't wake it until it's started again. berth sleep leaves waking on.")
+			a.PrintNote("  Requests won't wake it until it's started again.")
 		}
 		return nil
 	}
