@@ -1,8 +1,10 @@
 package model
 
 import (
+	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -15,6 +17,8 @@ const (
 	ServiceSleeping = "SLEEPING"
 	// ReasonSleeping is the reason shown for a sleeping service.
 	ReasonSleeping = "sleeping"
+	// ReasonUnhealthy means that a service's run failed because its server kept failing health checks.
+	ReasonUnhealthy = "unhealthy"
 
 	// ServiceIdleAfter is how long a service must be unused to count as idle. An idle service that is preemptible can
 	// be preempted even by runs of equal priority. The delay keeps two busy services from evicting each other on every
@@ -37,9 +41,11 @@ const (
 type ServiceInfo struct {
 	URL       string `json:"url" doc:"base URL for API clients; only a path if berthd doesn't know its own address"`
 	ModelsURL string `json:"models_url,omitempty" doc:"base URL for OpenAI clients, in the same form; omitted if the service has no models"`
+	LocalURL  string `json:"local_url,omitempty" doc:"berthd's plain HTTP address on the server itself, which is where an SSH tunnel must lead"`
 }
 
-// ReservedName is a service's former name or model name. For a while, only its last owner can reuse it.
+// ReservedName is a service's former name or model name. For a while, its callers are protected from reaching another
+// user's service under it.
 type ReservedName struct {
 	Key   string    `cbor:"1,keyasint"`
 	Owner string    `cbor:"2,keyasint"`
@@ -53,6 +59,20 @@ func (s *RunSpec) IsService() bool { return s.Serve != 0 }
 func (s *RunSpec) Serves(p Port) bool {
 	return s.IsService() && p.Number == strconv.FormatInt(s.Serve, 10)
 }
+
+// EffectiveProbe returns the readiness probe with HealthPath applied, or nil if there is no probe.
+func (s *RunSpec) EffectiveProbe() *Probe {
+	if s.Probe == nil || s.HealthPath == "" {
+		return s.Probe
+	}
+
+	probe := *s.Probe
+	probe.HTTPPath = s.HealthPath
+	return &probe
+}
+
+// IsShared reports whether the owner has shared the instance's web apps with any workspace member.
+func (i *Instance) IsShared() bool { return i.Spec.WebAccess == WebMembers || len(i.WebUsers) > 0 }
 
 // IsSleeping reports whether the instance is a service that will start on the next request.
 func (i *Instance) IsSleeping() bool { return i.Reason == ReasonSleeping && i.Status == StatusStopped }
@@ -116,6 +136,8 @@ func (i *Instance) validateService() error {
 	switch {
 	case !s.IsService() && len(s.Models) > 0:
 		return InvalidField("models", "only a service can have models").Advise("Add --serve PORT")
+	case !s.IsService() && s.HealthPath != "":
+		return InvalidField("health_path", "only a service can have a health path").Advise("Add --serve PORT")
 	case !s.IsService():
 		return nil
 	case i.Kind != KindInteractive:
@@ -136,6 +158,21 @@ func (i *Instance) validateService() error {
 		if err := validateName("models", name, maxModelName); err != nil {
 			return err
 		}
+	}
+	return validateHealthPath(s.HealthPath)
+}
+
+func validateHealthPath(path string) error {
+	if path == "" {
+		return nil
+	}
+	if err := validateName("health_path", path, MaxText); err != nil {
+		return err
+	}
+
+	_, err := url.ParseRequestURI(path)
+	if err != nil || !strings.HasPrefix(path, "/") {
+		return InvalidField("health_path", "must be a URL path, such as /ready (got %.80q)", path)
 	}
 	return nil
 }

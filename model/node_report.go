@@ -34,6 +34,8 @@ type Report struct {
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
 	// StartOvers lists the runs that have started their jobs' training over.
 	StartOvers []RunStartOver `json:"start_overs,omitempty" cbor:"1300,keyasint,omitempty"`
+	// Models lists what services' servers say about their models, where that has changed.
+	Models []RunModelDetails `json:"models,omitempty" cbor:"1302,keyasint,omitempty"`
 	// Lifetimes holds the final run times of NodeInstructions.UnsettledRuns and of runs that a reboot interrupted.
 	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"`
 	// BasicFacts is sent instead of Facts while the container runtime or the GPU driver isn't responding. Upgrades

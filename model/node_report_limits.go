@@ -17,7 +17,7 @@ import (
 // Limits on what a node can report. Every report becomes an entry in each server's Raft log and its contents stay in
 // the cluster state, so their size must be bounded.
 const (
-	MaxReportBytes   = 4800 << 10 // a whole report as JSON, with every part at its limit
+	MaxReportBytes   = 4864 << 10 // a whole report as JSON, with every part at its limit
 	MaxReportChanges = 32         // entries in each list of changes: runs, releases, health, volumes and expired logs
 	MaxReportText    = 1024       // bytes in a message
 	MaxNodeID        = 128        // bytes in an ID
@@ -39,6 +39,7 @@ var reportLimits = map[string]int{
 	"name":       MaxName,
 	"slug":       MaxSlug,
 	"text":       MaxText,
+	"model":      maxModelName,
 	"image":      MaxImageReference,
 	"devices":    MaxNodeDevices,
 	"links":      MaxNodeLinks,
@@ -281,9 +282,10 @@ func truncateText(text string, limit int) string {
 func SplitReport(whole Report) (next, rest Report, complete bool) {
 	next = whole
 
-	// Program errors, start-overs and health changes don't have to wait for the runs.
+	// Program errors, start-overs, models and health changes don't have to wait for the runs.
 	next.ProgramErrors, rest.ProgramErrors = splitChanges(whole.ProgramErrors)
 	next.StartOvers, rest.StartOvers = splitChanges(whole.StartOvers)
+	next.Models, rest.Models = splitChanges(whole.Models)
 	next.Health, rest.Health = splitChanges(whole.Health)
 
 	fitting := countFittingRuns(whole.Runs)
@@ -304,7 +306,7 @@ func SplitReport(whole Report) (next, rest Report, complete bool) {
 	next.Expired, rest.Expired = splitChanges(whole.Expired)
 
 	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) +
-		len(rest.ProgramErrors) + len(rest.StartOvers)
+		len(rest.ProgramErrors) + len(rest.StartOvers) + len(rest.Models)
 	return next, rest, leftOver == 0
 }
 

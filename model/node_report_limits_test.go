@@ -71,6 +71,7 @@ func TestReportLimits(t *testing.T) {
 		"expired":           func(r *Report, more int) { r.Expired = make([]string, MaxReportChanges+more) },
 		"program_errors":    func(r *Report, more int) { r.ProgramErrors = make([]RunProgramError, MaxReportChanges+more) },
 		"start_overs":       func(r *Report, more int) { r.StartOvers = make([]RunStartOver, MaxReportChanges+more) },
+		"models":            func(r *Report, more int) { r.Models = make([]RunModelDetails, MaxReportChanges+more) },
 		"access":            func(r *Report, more int) { r.Runs = []RunReport{{Access: make([]AccessInfo, MaxPorts+more)}} },
 		"inventory.devices": func(r *Report, more int) { r.Devices = &gpu.Inventory{Devices: make([]gpu.Info, MaxNodeDevices+more)} },
 		"inventory.links":   func(r *Report, more int) { r.Devices = &gpu.Inventory{Links: make([]gpu.Link, MaxNodeLinks+more)} },
@@ -130,6 +131,7 @@ func TestWithinLimits(t *testing.T) {
 	r.Runs, r.Released, r.Health, r.Volumes, r.Expired, r.ProgramErrors = r.Runs[:30],
 		r.Released[:30], r.Health[:30], r.Volumes[:30], r.Expired[:30], r.ProgramErrors[:30]
 	r.StartOvers = r.StartOvers[:30]
+	r.Models = r.Models[:30]
 	r.Devices.Devices, *r.Orphans = r.Devices.Devices[:MaxNodeDevices+1], (*r.Orphans)[:MaxNodeOrphans+1]
 	short := r.WithinLimits()
 	if err := short.Validate(); err != nil {

@@ -54,10 +54,11 @@ const (
 	ReasonStartFailed  = "start_failed"
 )
 
-// IsProcessFailure reports whether reason means that a run's process exited on its own or couldn't be started. A
-// broken GPU can cause either.
+// IsProcessFailure reports whether reason means that a run's process exited on its own, couldn't be started or
+// became unhealthy. A broken GPU can cause any of those.
 func IsProcessFailure(reason string) bool {
-	return slices.Contains([]string{ReasonExited, ReasonExitUnknown, ReasonCreateFailed, ReasonStartFailed}, reason)
+	failures := []string{ReasonExited, ReasonExitUnknown, ReasonCreateFailed, ReasonStartFailed, ReasonUnhealthy}
+	return slices.Contains(failures, reason)
 }
 
 // NodeStartFailures lists the reasons for a delayed or failed start that only the node or its network can cause.

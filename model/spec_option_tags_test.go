@@ -123,7 +123,7 @@ func TestEveryOptionArrives(t *testing.T) {
 		"Image": "demo:2", "Command": []string{"a"}, "Entrypoint": []string{"b"}, "Provenance": &Provenance{Branch: "main"},
 		"Env": []process.EnvVar{{Name: "A", Value: "1"}}, "Secrets": []SecretRef{{Name: "B"}},
 		"Ports": []Port{{Name: "web", Number: "80", Protocol: "HTTP"}}, "WebAccess": WebPublic, "Probe": &Probe{Port: "80"}, "VolumePath": "/data",
-		"Models": []string{"qwen"},
+		"Models": []string{"qwen"}, "HealthPath": "/ready",
 		"Shares": []ShareMount{{"a", "/a"}}, "Init": new(false), "OnFault": FaultEvict, "Stoppable": new(false),
 		"StopSignal": "USR1", "ResultsDir": "outputs", "CommandDir": "src", "Cache": "models", "API": APIJobs,
 	}

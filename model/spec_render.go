@@ -131,6 +131,7 @@ func (t *Template) ForKind(kind RunKind) *Template {
 	adapted.IdleTimeout = nil
 	adapted.Serve = nil
 	adapted.Models = nil
+	adapted.HealthPath = ""
 	return &adapted
 }
 

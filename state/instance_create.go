@@ -154,7 +154,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := t.instances.claimName(inst); err != nil {
 		return err
 	}
-	if err := t.instances.checkModels(inst); err != nil {
+	if err := t.instances.claimServiceNames(nil, inst); err != nil {
 		return err
 	}
 

@@ -119,7 +119,7 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) *model
 // code in the container could serve its own content at a URL that the owner trusts.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	fromContainer := inst.Parent != ""
-	if fromContainer || t.reservationOf(inst, addressKey(inst.Name)) != nil {
+	if fromContainer || t.reservationOf(inst, hostKey(inst.Name)) != nil {
 		return true
 	}
 	hasURL := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }

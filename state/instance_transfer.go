@@ -60,6 +60,9 @@ func (c *TransferInstance) apply(t *entryTx) error {
 				Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
 		}
 	}
+	if err := t.instances.claimServiceNames(nil, successor); err != nil {
+		return err
+	}
 	leftBehind := describeLeftBehind(old, successor)
 
 	oldScope := oci.Scope{Workspace: old.Workspace, Owner: old.Owner}
@@ -77,6 +80,8 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	for _, rank := range storedParts(t, old) {
 		c.replace(t, rank, successor.NewRank(rank.Rank))
 	}
+
+	t.instances.transferReservedNames(old, successor.Owner)
 
 	t.result.Object = successor.ID
 	t.result.Notice = leftBehind

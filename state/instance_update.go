@@ -119,6 +119,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 			return err
 		}
 	}
+	if err := t.instances.claimServiceNames(old, updated); err != nil {
+		return err
+	}
 
 	if !updated.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		updated.Warning = nil // any warning was about the old time
@@ -373,9 +376,6 @@ func (t instanceRules) checkUpdate(old, updated *model.Instance) error {
 		return err
 	}
 	if err := t.checkLogin(&old.Spec, &updated.Spec); err != nil {
-		return err
-	}
-	if err := t.checkModels(updated); err != nil {
 		return err
 	}
 	if err := checkChangedChild(t, old, updated); err != nil {

@@ -70,6 +70,9 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.StartOvers {
 		t.runs.applyStartOver(c.Node, &c.StartOvers[i])
 	}
+	for i := range c.Models {
+		t.runs.applyModelDetails(c.Node, &c.Models[i])
+	}
 	for i := range c.Volumes {
 		if c.Volumes[i].Outputs != nil {
 			t.volumes.applyOutputs(c.Node, &c.Volumes[i])

@@ -177,6 +177,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 
 	r.disownImages(w, user)
 	r.disownBackups(w, user)
+	r.instances.disownReservedNames(w.ID, user)
 }
 
 // removeFromInstances retires the user's instances in w, and closes other people's web apps that the user made public.

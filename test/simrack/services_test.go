@@ -297,7 +297,7 @@ func TestServiceCannotBeAbusedByAColleague(t *testing.T) {
 	withModelServers(t, Config{Servers: 1}, func(t *testing.T, m *modelServers) {
 		root := m.Hosts[0]
 		anna, eve := root.AddMember("anna"), root.AddMember("eve")
-		upService(anna, "qwen")
+		upService(anna, "qwen", "--access", "web=members")
 		upService(eve, "evil", "--access", "web=members")
 		anna.do("rm qwen")
 		eve.wantRefusals("set evil --models lab/qwen", "reserved until")

@@ -266,6 +266,7 @@ func (r *requestFlags) dropInstanceOnlySettings() {
 	if r.request.Serve != nil {
 		r.request.Serve = nil
 		r.request.Models = nil
+		r.request.HealthPath = ""
 		r.request.IdleTimeout = nil
 	}
 }

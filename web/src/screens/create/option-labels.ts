@@ -20,6 +20,7 @@ export const optionLabels: Record<string, string> = {
   api: "API access",
   "access web": "Web app access",
   serve: "Service port",
+  "health-path": "Health path",
   "shm-size": "Shared memory (GiB)",
   "pids-limit": "Process limit",
   "open-files": "Open file limit",

@@ -1,0 +1,84 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"berth/model"
+)
+
+// ServiceRouter finds the services that one caller reaches by name. instance_service_names.go has the rules for who
+// gets a name.
+type ServiceRouter struct {
+	View      View
+	Caller    Caller
+	Workspace string // ID
+	Now       time.Time
+}
+
+// Services returns the services that the caller can reach by a path or a model, the caller's own first. An admin needs
+// the ID of someone's private service, so requests never end up there by accident.
+func (r ServiceRouter) Services() []*model.Instance {
+	var own, shared []*model.Instance
+	for inst := range r.View.Services(r.Workspace) {
+		if !r.View.CanCall(r.Caller, inst) {
+			continue
+		}
+
+		if inst.Owner == r.Caller.Principal {
+			own = append(own, inst)
+		} else if inst.IsSharedWith(r.Caller.Principal) {
+			shared = append(shared, inst)
+		}
+	}
+	return append(own, shared...)
+}
+
+// ByName returns the service at /services/NAME, or nil if there is none. See find for the error.
+func (r ServiceRouter) ByName(name string) (*model.Instance, error) {
+	return r.find(pathKey(name), func(inst *model.Instance) bool {
+		return inst.Name == name && (inst.Owner == r.Caller.Principal || inst.HasSharedName)
+	})
+}
+
+// ByModel returns the service that receives the requests for a model, or nil if there is none. See find for the error.
+func (r ServiceRouter) ByModel(name string) (*model.Instance, error) {
+	return r.find(modelKey(name), func(inst *model.Instance) bool {
+		return slices.Contains(inst.Spec.Models, name)
+	})
+}
+
+// find returns the first service that has a name, whose reservation key is key. It fails if that would send requests
+// that were meant for the caller's own service to a colleague's.
+func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*model.Instance, error) {
+	services := r.Services()
+	at := slices.IndexFunc(services, hasName)
+	if at < 0 {
+		return nil, nil
+	}
+
+	inst := services[at]
+	if inst.Owner != r.Caller.Principal && r.predatesRelease(key) {
+		return nil, model.Errorf(model.CodeNotFound,
+			"your own service no longer has this name, and berth won't redirect your requests to %s's", inst.Owner).
+			Advise("To call that service, use a new key (`berth key create --services-only`) or the URL from "+
+				"`berth get %s`", model.ShellWord(model.OwnedRef(inst.Owner, inst.Name)))
+	}
+	return inst, nil
+}
+
+// predatesRelease reports whether the caller may be a client that was set up for a private name that its user has since
+// given up. A client whose API key was created after that can't be one.
+func (r ServiceRouter) predatesRelease(key string) bool {
+	key = privateKey(r.Caller.Principal, key)
+	for _, reserved := range r.View.Workspace(r.Workspace).ReservedNames {
+		if reserved.Key != key || !reserved.Until.After(r.Now) {
+			continue
+		}
+
+		releasedAt := reserved.Until.Add(-nameReservationTime)
+		apiKey := r.View.Key(r.Caller.Key)
+		return apiKey == nil || !apiKey.CreatedAt.After(releasedAt)
+	}
+	return false
+}
