@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"berth/agent/checkpoint"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -116,6 +117,7 @@ func (r *runner) restart(end *model.RunReport, in input) error {
 	lifecycle.FirstStartedMS = cmp.Or(lifecycle.FirstStartedMS, lifecycle.StartedMS)
 	lifecycle.StartedMS = 0 // marks the restart as pending, until the new process starts
 	lifecycle.LivedMS = in.livedMS()
+	lifecycle.Health = checkpoint.PassedChecks{} // the new process may fail its checks while it loads
 	if err := r.saveLifecycle(lifecycle); err != nil {
 		return err
 	}
@@ -125,6 +127,7 @@ func (r *runner) restart(end *model.RunReport, in input) error {
 	// Forget the state that belonged to the old container.
 	p.leaderMissedAt = 0
 	p.guard.entry = nil
+	p.health = healthProgress{}
 	r.createFailures = 0
 	r.agent.cfg.Crash(crashAfterRestartSaved)
 	return nil

@@ -49,10 +49,11 @@ func probeInterval(waited time.Duration) time.Duration {
 // startProbe starts a task that probes the container until it's ready or the probe times out.
 func (r *runner) startProbe(ctx context.Context, in input) {
 	a := r.agent
-	spec := *in.assignment.Spec.Probe
+	spec := *in.assignment.Spec.EffectiveProbe()
 	timeout := time.Duration(cmp.Or(spec.Timeout, model.DefaultProbeTimeout)) * time.Second
-	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
-		"container started; waiting for %s (timeout %s)", describeProbe(spec), words.Duration(timeout)))
+	waiting := fmt.Sprintf("container started; waiting for %s (timeout %s)",
+		describeProbe(spec), words.Duration(timeout))
+	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, waiting)
 
 	// The timeout counts from when the current process started. If the node has restarted the run, StartedMS has been
 	// moved back by the time that the earlier processes ran (EarlierMS), so undo that.
@@ -61,26 +62,52 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 	elapsed := max(0, a.cfg.Boottime()-startedAt)
 	left := max(0, timeout-elapsed)
 
-	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: in.assignment, secrets: r.secrets}
+	probe := r.newProber(in)
+	probe.stopsAtRefusal = !in.progress.healthPathRefused
 
-	// The outer function runs in the background. It returns one of two functions, for failure or success, which then
-	// runs on the runner's goroutine.
+	// The outer function runs in the background. The function that it returns then runs on the runner's goroutine.
 	r.startTask(ctx, &r.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
-		if err := probe.untilReady(ctx, a.cfg.Boottime()+left); err != nil {
+		status, err := probe.untilReady(ctx, a.cfg.Boottime()+left)
+		if err == nil {
+			a.cfg.Crash(crashAfterProbe)
 			return func(in input) {
-				// Fail the run by setting its final report.
-				message := fmt.Sprintf("timed out after %s waiting for %s (last error: %v)",
-					words.Duration(timeout), describeProbe(spec), err)
-				message = redact.Text(message, r.secrets)
-				r.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, message)
+				r.recordPassedChecks(in, status)
+				r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+r.progress.runningNotes)
 			}
 		}
 
-		a.cfg.Crash(crashAfterProbe)
+		// The path may have a typo, so say that now. Then go on probing, because some servers return 404 while they
+		// load.
+		if probe.stopsAtRefusal && isRefusal(status) {
+			return func(in input) {
+				r.progress.healthPathRefused = true
+				r.queueReport(in.assignment, model.PhaseStarting, reasonAwaitingProbe,
+					fmt.Sprintf("%s, but it returns %v. %s", waiting, err, healthPathAdvice))
+			}
+		}
+
 		return func(in input) {
-			r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageReady+r.progress.runningNotes)
+			// Fail the run by setting its final report.
+			message := fmt.Sprintf("timed out after %s waiting for %s (last error: %v)",
+				words.Duration(timeout), describeProbe(spec), err)
+			if isRefusal(status) {
+				message += ". " + healthPathAdvice
+			}
+			message = redact.Text(message, r.secrets)
+			r.progress.end = newEndReport(in.assignment, model.PhaseFailed, reasonNotReady, message)
 		}
 	})
+}
+
+const healthPathAdvice = "Check --health-path"
+
+func isSuccess(status int) bool {
+	return status >= http.StatusOK && status < http.StatusMultipleChoices
+}
+
+// isRefusal reports whether an HTTP status says that the server is up, but has no answer at this path.
+func isRefusal(status int) bool {
+	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError
 }
 
 func describeProbe(p model.Probe) string {
@@ -90,98 +117,130 @@ func describeProbe(p model.Probe) string {
 	return fmt.Sprintf("port %s to respond to GET %s", p.Port, p.HTTPPath)
 }
 
-// prober checks whether a run's container is ready.
+// prober sends the agent's own requests to a run's container. They bypass package runio, so they never count as use.
 type prober struct {
 	networks   runtime.Networks
 	boottime   func() time.Duration
 	assignment *model.Assignment
 	secrets    map[string]model.Secret
+	// stopsAtRefusal makes untilReady return early if the server refuses the path.
+	stopsAtRefusal bool
+}
+
+func (r *runner) newProber(in input) *prober {
+	cfg := &r.agent.cfg
+	return &prober{networks: cfg.Networks, boottime: cfg.Boottime, assignment: in.assignment, secrets: r.secrets}
 }
 
 // untilReady probes the container until it's ready or the deadline has passed, and always at least once. It returns
 // the result of the last attempt.
-func (p *prober) untilReady(ctx context.Context, deadline time.Duration) error {
+func (p *prober) untilReady(ctx context.Context, deadline time.Duration) (status int, err error) {
 	start := p.boottime()
 	for {
-		err := p.once(ctx)
+		status, err := p.once(ctx)
 		now := p.boottime()
 		if err == nil || ctx.Err() != nil || now >= deadline {
-			return err
+			return status, err
+		}
+		if p.stopsAtRefusal && isRefusal(status) {
+			return status, err
 		}
 		retry.Sleep(ctx, min(probeInterval(now-start), deadline-now), nil)
 	}
 }
 
-// once sends one request to the container's loopback address.
-func (p *prober) once(ctx context.Context) error {
+// once returns an error unless the container is ready. status is 0 if there was no HTTP response.
+func (p *prober) once(ctx context.Context) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	probe := p.assignment.Spec.Probe
-	port, err := strconv.Atoi(probe.Port)
+	status, err = p.check(ctx)
 	if err != nil {
-		return fmt.Errorf("invalid port %q", probe.Port)
+		return 0, err
 	}
 
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return p.networks.Dial(ctx, p.assignment.Run, port)
+	// A server doesn't have to know a path that berth has guessed, but it must know one that its owner has set.
+	ownerSetPath := p.assignment.Spec.HealthPath != ""
+	if status >= http.StatusInternalServerError || (ownerSetPath && !isSuccess(status)) {
+		return status, fmt.Errorf("HTTP status %d", status)
+	}
+	return status, nil
+}
+
+// check returns the HTTP status of the probe's path. If the probe has no path, it only connects, and returns 0.
+func (p *prober) check(ctx context.Context) (status int, err error) {
+	path := p.assignment.Spec.EffectiveProbe().HTTPPath
+	if path != "" {
+		status, _, err := p.get(ctx, probeURL(p.assignment, p.secrets), maxProbeHeader)
+		return status, err
 	}
 
-	// Without a path, it's enough that the port accepts connections.
-	if probe.HTTPPath == "" {
-		conn, err := dial(ctx, "", "")
-		if err != nil {
-			return err
-		}
-		conn.Close()
-		return nil
+	conn, err := p.dial(ctx, "", "")
+	if err != nil {
+		return 0, err
 	}
+	conn.Close()
+	return 0, nil
+}
 
+// dial connects to the probe's port on the container's loopback address.
+func (p *prober) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	number := p.assignment.Spec.Probe.Port
+	port, err := strconv.Atoi(number)
+	if err != nil {
+		return nil, fmt.Errorf("invalid port %q", number)
+	}
+	return p.networks.Dial(ctx, p.assignment.Run, port)
+}
+
+// get sends a GET to the probe's port. It returns up to maxBody bytes of the body, or fewer if the body breaks off.
+func (p *prober) get(ctx context.Context, address string, maxBody int64) (status int, body []byte, err error) {
 	client := http.Client{
 		Transport: &http.Transport{
-			DialContext:            dial,
+			DialContext:            p.dial,
 			DisableKeepAlives:      true,
 			MaxResponseHeaderBytes: maxProbeHeader,
-			TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // #nosec G402 -- loopback of the container; only the status is read
+			TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // #nosec G402 -- the container's loopback
 		},
 		// A redirect shows that the server is up, so don't follow it.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, probeURL(p.assignment, p.secrets), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return errors.New("invalid readiness probe path")
+		return 0, nil, errors.New("invalid readiness probe path")
 	}
 
 	response, err := client.Do(request)
 	if err != nil {
-		return errors.Unwrap(err) // strip the url.Error, because the URL may contain a secret
+		return 0, nil, errors.Unwrap(err) // strip the url.Error, because the URL may contain a secret
 	}
+	defer response.Body.Close()
 
-	// Read some of the body before closing it, so that the server can finish sending a short page.
-	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader)
-	response.Body.Close()
-	if response.StatusCode >= http.StatusInternalServerError {
-		return fmt.Errorf("HTTP status %d", response.StatusCode)
+	// Read even a body that nobody needs, so that the server can finish sending a short page.
+	body, _ = io.ReadAll(io.LimitReader(response.Body, maxBody))
+	return response.StatusCode, body, nil
+}
+
+// probeOrigin returns the scheme and address of the probe's port.
+func probeOrigin(a *model.Assignment) string {
+	number := a.Spec.Probe.Port
+	scheme := "http"
+	for _, port := range a.Spec.Ports {
+		if port.Number == number && port.Protocol == "HTTPS" {
+			scheme = "https"
+		}
 	}
-	return nil
+	return scheme + "://127.0.0.1:" + number
 }
 
 // probeURL returns the URL for an HTTP probe, with any references to secrets in its path expanded.
 func probeURL(a *model.Assignment, secrets map[string]model.Secret) string {
-	p := a.Spec.Probe
-	scheme := "http"
-	for _, port := range a.Spec.Ports {
-		if port.Number == p.Port && port.Protocol == "HTTPS" {
-			scheme = "https"
-		}
-	}
-
 	escaped := map[string]model.Secret{}
 	for name, secret := range secrets {
 		// Unlike "+", "%20" means a space in both a path and a query.
 		value := url.QueryEscape(secret.Reveal())
 		escaped[name] = model.NewSecret(strings.ReplaceAll(value, "+", "%20"))
 	}
-	return scheme + "://127.0.0.1:" + p.Port + containerspec.ExpandSecrets(p.HTTPPath, escaped)
+	return probeOrigin(a) + containerspec.ExpandSecrets(a.Spec.EffectiveProbe().HTTPPath, escaped)
 }

@@ -225,7 +225,7 @@ func TestProbeStatus(t *testing.T) {
 			_, _ = conn.Read(make([]byte, 4096))
 			fmt.Fprintf(conn, "HTTP/1.1 %d x\r\nContent-Length: 0\r\n\r\n", status)
 		})
-		if err := p.once(t.Context()); (err == nil) != ready {
+		if _, err := p.once(t.Context()); (err == nil) != ready {
 			t.Errorf("status %d: %v", status, err)
 		}
 		stop()

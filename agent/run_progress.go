@@ -58,6 +58,11 @@ type progress struct {
 	// exitWatched is true while a goroutine is waiting for the process to exit.
 	exitWatched bool
 
+	// healthPathRefused is true once the agent has reported that a starting service refuses its health path.
+	healthPathRefused bool
+	health            healthProgress
+	models            modelsProgress
+
 	stop stopProgress
 	// stuckReported is true once the agent has reported that the run's processes survived SIGKILL.
 	stuckReported bool

@@ -88,10 +88,11 @@ func (a *Agent) AwaitsRequests(device string) bool {
 //   - busy CPUs, because some model servers spin while they wait
 //   - a GPU whose load is unknown
 //   - a shared GPU, whose load may come from another run
+//   - a GPU's load during a health check, which some servers answer by generating a token
 func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gpu.Sample) *model.IdleSample {
 	for _, sample := range gpuSamples {
 		_, known := sample.Values[gpu.Utilization]
-		busy := known && sample.IdleSince.IsZero()
+		busy := known && sample.IdleSince.IsZero() && !a.isCheckingHealth(assignment.Run)
 		if busy && assignment.HasDevice(sample.UUID) && !assignment.Resources.IsShared() {
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"berth/internal/retry"
@@ -26,6 +27,9 @@ type runner struct {
 	wake        chan struct{}   // makes the loop look at the current state again
 	exitResults chan exitResult // receives the result of watchExit
 	doneTasks   chan *task      // receives background tasks as they finish
+
+	// lastOutputAt is when a service last sent part of a response that wasn't an error, on the boot clock.
+	lastOutputAt atomic.Int64
 
 	// The following fields are guarded by Agent.mu.
 
@@ -55,6 +59,9 @@ type runner struct {
 	process processInfo // how long the process has run, for heartbeats
 	startup startup     // how long the run has taken to start
 	overuse overuse     // how long the run has been over its GPU memory limit
+
+	// healthLoadUntil is until when a health check may be what keeps the run's GPUs busy.
+	healthLoadUntil time.Time
 
 	// programErrorAt is when a GPU error caused by the run was last reported, on the boot clock, or 0 if none was.
 	programErrorAt time.Duration

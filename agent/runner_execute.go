@@ -58,6 +58,8 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		r.progress.end = in.expiryReport() // setting the final report makes the next actions stop the run
 	case doProbe:
 		r.startProbe(ctx, in)
+	case doCheckHealth:
+		r.startHealthCheck(ctx, in)
 
 	// Restart an exited container while the node is offline.
 	case doFindLeader:

@@ -60,6 +60,7 @@ const (
 	doWriteNotice      verb = "write-notice" // update the container's warnings and SSH keys
 	doExpire           verb = "expire"       // decide to stop the run because it has reached its deadline
 	doProbe            verb = "probe"
+	doCheckHealth      verb = "check-health"
 	doFindLeader       verb = "find-leader" // check that the leader is unreachable, before a local restart
 	doRestart          verb = "restart"
 	doTerm             verb = "term"
@@ -196,10 +197,18 @@ func stepRunning(in input) action {
 		return action{do: doWriteNotice}
 	case in.needsProbe() && !in.probing:
 		return action{do: doProbe}
-	case mustAskGuard: // wake up when the backoff is over
-		return action{do: doNothing, until: earliest(p.guard.retryAt, in.nextDeadline())}
+	case in.awaitsHealthCheck() && in.now >= p.health.nextCheckAt:
+		return action{do: doCheckHealth}
 	}
-	return action{do: doNothing, until: in.nextDeadline()}
+
+	until := in.nextDeadline()
+	if mustAskGuard { // wake up when the backoff is over
+		until = earliest(until, p.guard.retryAt)
+	}
+	if in.awaitsHealthCheck() {
+		until = earliest(until, p.health.nextCheckAt)
+	}
+	return action{do: doNothing, until: until}
 }
 
 // needsExitWatch reports whether the agent should start waiting for a running container's process to exit. It can't
@@ -250,6 +259,7 @@ func earliest(a, b time.Duration) time.Duration {
 // the run is sent SIGTERM and given a grace period. Otherwise it's killed immediately.
 var gracefulReasons = map[string]bool{
 	reasonNotReady:              true,
+	model.ReasonUnhealthy:       true,
 	model.ReasonLeaseExpired:    true,
 	model.ReasonMaxDuration:     true,
 	model.ReasonGangRankEnded:   true,

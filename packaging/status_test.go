@@ -72,7 +72,7 @@ var otherFailures = map[string]string{
 	"exited": "program", "exit_unknown": "end", "oom_killed": "program", "child_oom_killed": "program", "pids_limit_reached": "program",
 	"storage_full": "program", "max_duration": "limit", "not_ready": "program", "displaced": "restore", "stale_epoch": "restore",
 	"image_invalid": "image", "registry_denied": "image", "wrong_platform": "image", "volume_lost": "BerthVolumeLost",
-	"inputs_failed": "another job",
+	"inputs_failed": "another job", "unhealthy": "program",
 }
 
 // agentFailures returns the reasons with which the agent fails a run.

@@ -35,6 +35,15 @@ type Lifecycle struct {
 	// combined run time of all processes. FirstStartedMS is when the first process really started.
 	Restarts       model.LocalRestarts `json:"restarts,omitzero"`
 	FirstStartedMS int64               `json:"first_started_ms,omitempty"`
+
+	// Health records which health checks the current process of a service has passed.
+	Health PassedChecks `json:"health,omitzero"`
+}
+
+// PassedChecks records what has ever worked in a service's process. Only what worked once can be said to have broken.
+type PassedChecks struct {
+	Port bool `json:"port,omitempty"` // the port has accepted a connection
+	Path bool `json:"path,omitempty"` // the health path has returned a 2xx status
 }
 
 // Deadline returns the earlier of Lease and Max, with the reason to report.

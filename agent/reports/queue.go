@@ -191,6 +191,7 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.Expired = append(earlier.Expired, later.Expired...)
 	earlier.ProgramErrors = append(earlier.ProgramErrors, later.ProgramErrors...)
 	earlier.StartOvers = append(earlier.StartOvers, later.StartOvers...)
+	earlier.Models = append(earlier.Models, later.Models...)
 	return earlier
 }
 

@@ -35,7 +35,7 @@ func (g *Gate) serviceUse(r *http.Request, inst *model.Instance) model.PortUse {
 // statusPaths returns the paths that programs poll on this instance, besides the usual ones.
 func statusPaths(inst *model.Instance) []string {
 	var paths []string
-	if probe := inst.Spec.Probe; probe != nil && probe.HTTPPath != "/" {
+	if probe := inst.Spec.EffectiveProbe(); probe != nil && probe.HTTPPath != "/" {
 		paths = append(paths, probe.HTTPPath)
 	}
 

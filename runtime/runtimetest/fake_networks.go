@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"berth/runtime"
@@ -293,7 +294,7 @@ func (f *FakeNetworks) Dial(ctx context.Context, id string, port int) (net.Conn,
 	case dial != nil:
 		return dial(ctx, id, port)
 	case handle == nil:
-		return nil, fmt.Errorf("dial 127.0.0.1:%d in network %s: connection refused", port, id)
+		return nil, fmt.Errorf("dial 127.0.0.1:%d in network %s: %w", port, id, syscall.ECONNREFUSED)
 	}
 
 	ours, theirs := net.Pipe()

@@ -135,7 +135,7 @@ var reasonsWithoutRow = map[string]string{
 		gpu_starting gpu_unavailable in_use killed max_parallel memory_in_use port_moved pulling_image reclaim_refused restart_backoff restarting running
 		runtime_insecure runtime_unavailable shm_full sleeping starting term_failed volume_incoming`,
 	"accompanies another row's reason":                      "gang_job_ended jobs_failed lifetime stopped",
-	"only possible in instances":                            "start_timeout",
+	"only possible in instances":                            "start_timeout unhealthy",
 	"corrects the records after a cluster restore":          "adopted restored",
 	"only possible with a setup, which has its own tests":   "save_failed saving_image setup_failed",
 	"only possible in arrays":                               "job_refused",
