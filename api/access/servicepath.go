@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"berth/model"
@@ -16,52 +15,68 @@ import (
 
 // IsServicePath reports whether a path, without a workspace prefix, leads to services.
 func IsServicePath(path string) bool {
-	return strings.HasPrefix(path+"/", model.ModelsPath+"/") || strings.HasPrefix(path+"/", model.ServicesPath+"/")
+	path += "/"
+	return strings.HasPrefix(path, model.ModelsPath+"/") || strings.HasPrefix(path, model.ServicesPath+"/")
 }
 
 // ServeServicePath answers a request for which IsServicePath is true.
 func (g *Gate) ServeServicePath(w http.ResponseWriter, r *http.Request) {
-	if allowCrossOrigin(w.Header(), r) {
-		w.WriteHeader(http.StatusNoContent)
+	// Any web page can call services with a key that it has.
+	if isPreflight(r) {
+		answerPreflight(w, r)
 		return
 	}
+	if credential(r.Header) != "" {
+		allowAnyOrigin(w.Header())
+	}
+
 	r = r.Clone(r.Context())
 	r.Header.Del("Cookie")
 	acceptKeyAsPassword(r)
 	r = r.WithContext(g.Authenticate(r))
+
 	if err := g.serveServicePath(w, r); err != nil {
 		g.refuseOnServicePath(w, r, err)
 	}
 }
 
-// allowCrossOrigin lets any web page call services with a key that it has. It reports whether r is only a preflight.
-func allowCrossOrigin(h http.Header, r *http.Request) (isPreflight bool) {
-	method := r.Header.Get("Access-Control-Request-Method")
-	if isPreflight = r.Method == http.MethodOptions && method != ""; isPreflight {
-		h.Set("Access-Control-Allow-Methods", method)
-		h.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
-	}
-	if isPreflight || credential(r.Header) != "" {
-		h.Set("Access-Control-Allow-Origin", "*")
-		h.Set("Access-Control-Expose-Headers", "*")
-	}
-	return isPreflight
+// isPreflight reports whether a browser is asking if it may send a cross-origin request.
+func isPreflight(r *http.Request) bool {
+	return r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != ""
 }
 
-// acceptKeyAsPassword is for clients that only know basic authentication.
+// answerPreflight allows whatever request a browser asks about.
+func answerPreflight(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Access-Control-Allow-Methods", r.Header.Get("Access-Control-Request-Method"))
+	h.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
+	allowAnyOrigin(h)
+	w.WriteHeader(http.StatusNoContent)
+}
+
+func allowAnyOrigin(h http.Header) {
+	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("Access-Control-Expose-Headers", "*")
+}
+
+// acceptKeyAsPassword turns an API key in the password into a bearer token, for clients that only know basic
+// authentication.
 func acceptKeyAsPassword(r *http.Request) {
-	if _, password, _ := r.BasicAuth(); isAPIKey(password) {
+	_, password, _ := r.BasicAuth()
+	if isAPIKey(password) {
 		r.Header.Set("Authorization", "Bearer "+password)
 	}
 }
 
+// serveServicePath checks the caller of an authenticated request, and passes the request on to a service.
 func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 	caller, err := PrincipalOf(r.Context())
 	if err != nil {
 		return err
 	}
 	if caller.ReadOnly {
-		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").Advise("To create a key that can: `berth key create --services-only`")
+		return model.Errorf(model.CodeDenied, "a read-only API key can't call services").
+			Advise("To create a key that can: `berth key create --services-only`")
 	}
 
 	// Services have their own rate limit, so a batch of requests can't lock its user out of the API. A request counts
@@ -79,18 +94,24 @@ func (g *Gate) serveServicePath(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if "/"+shiftPath(r.URL) == model.ModelsPath {
+
+	prefix := "/" + shiftPath(r.URL)
+	if prefix == model.ModelsPath {
 		return g.serveModels(w, r, workspace)
 	}
+	return g.serveNamedService(w, r, workspace)
+}
+
+// serveNamedService passes a request on to the service whose name or ID is the first segment of the path.
+func (g *Gate) serveNamedService(w http.ResponseWriter, r *http.Request, workspace *model.Workspace) error {
 	ref := shiftPath(r.URL)
-	inst := g.findService(r, workspace, func(s *model.Instance) bool {
-		return s.ID == ref || s.Name == ref && (s.Owner == caller.User || !s.IsNamesake)
-	})
-	if v := g.api.Cluster.View(); inst == nil && v.Instance(ref) != nil && v.CanCall(caller.StateCaller(), v.Instance(ref)) {
-		inst = v.Instance(ref)
+	inst, err := g.findService(r, workspace, ref, byIDOrName)
+	if err != nil {
+		return err
 	}
 	if inst == nil {
-		return model.Errorf(model.CodeNotFound, "service %.80q not found in workspace %s, or you don't have access to it", ref, workspace.Slug)
+		return model.Errorf(model.CodeNotFound,
+			"service %.80q not found in workspace %s, or you don't have access to it", ref, workspace.Slug)
 	}
 	return g.enterService(w, r, inst, model.ServicesPath+"/"+ref)
 }
@@ -103,61 +124,89 @@ func shiftPath(u *url.URL) string {
 	return first
 }
 
-// callableServices returns the services that a request may call by name, the caller's own first. An admin needs the
-// ID of someone's private service, so requests never end up there by accident.
-func callableServices(v state.View, r *http.Request, workspace *model.Workspace) []*model.Instance {
-	var own, others []*model.Instance
-	for inst := range v.Services(workspace.ID) {
-		switch caller := callerOf(r); {
-		case !v.CanCall(caller.StateCaller(), inst):
-		case inst.Owner == caller.User:
-			own = append(own, inst)
-		case inst.IsSharedWith(caller.User):
-			others = append(others, inst)
-		}
-	}
-	return append(own, others...)
+func (g *Gate) newRouter(v state.View, caller Principal, workspaceID string) state.ServiceRouter {
+	return state.ServiceRouter{View: v, Caller: caller.StateCaller(), Workspace: workspaceID, Now: g.api.Now()}
 }
 
-// findService returns nil only after asking the leader, because another server may have just created the service.
-func (g *Gate) findService(r *http.Request, workspace *model.Workspace, matches func(*model.Instance) bool) *model.Instance {
-	all := callableServices(g.api.Cluster.View(), r, workspace)
-	if !slices.ContainsFunc(all, matches) {
-		all = callableServices(g.api.Cluster.Current(r.Context()), r, workspace)
+// serviceLookup finds a service by one kind of name. It returns nil if there is no such service.
+type serviceLookup func(router state.ServiceRouter, name string) (*model.Instance, error)
+
+// byIDOrName is a serviceLookup. The ID goes first, so that nobody can capture its requests by using it as a name.
+func byIDOrName(router state.ServiceRouter, ref string) (*model.Instance, error) {
+	inst := router.View.Instance(ref)
+	if inst != nil && router.View.CanCall(router.Caller, inst) {
+		return inst, nil
 	}
-	if at := slices.IndexFunc(all, matches); at >= 0 {
-		return all[at]
-	}
-	return nil
+	return router.ByName(ref)
 }
 
+// findService returns the service that a name leads the caller to, or nil if there is none.
+func (g *Gate) findService(
+	r *http.Request, workspace *model.Workspace, name string, lookup serviceLookup,
+) (*model.Instance, error) {
+	router := g.newRouter(g.api.Cluster.View(), callerOf(r), workspace.ID)
+	inst, err := lookup(router, name)
+	if inst != nil {
+		return inst, err
+	}
+
+	// Ask the leader before giving up, because another server may have just created the service.
+	router.View = g.api.Cluster.Current(r.Context())
+	return lookup(router, name)
+}
+
+// enterService audits a request, removes the caller's credential from it, and calls the service. mount is the path
+// under which the caller sees the service.
 func (g *Gate) enterService(w http.ResponseWriter, r *http.Request, inst *model.Instance, mount string) error {
 	if err := g.recordVisit(r, inst, &inst.Spec.Ports[0]); err != nil {
 		return err
 	}
-	removeHeadersWith(r.Header, credential(r.Header)) // may be a token from the identity provider
+
+	// The credential may be a token from the identity provider, which the proxy wouldn't recognize.
+	removeHeadersWith(r.Header, credential(r.Header))
 	return g.callService(w, r, inst, mount)
 }
 
-// ServiceInfo returns the URLs of a service, or nil for any other instance.
+// ServiceInfo returns the URLs at which the caller in ctx reaches a service, or nil for any other instance.
 func (g *Gate) ServiceInfo(ctx context.Context, v state.View, inst *model.Instance) *model.ServiceInfo {
-	w := v.Workspace(inst.Workspace)
-	if !inst.Spec.IsService() || w == nil {
+	workspace := v.Workspace(inst.Workspace)
+	if !inst.Spec.IsService() || workspace == nil {
 		return nil
 	}
-	base, name := g.config.PublicURL.String(), inst.Name
+
+	base := g.config.PublicURL.String()
 	if g.hasLocalWebApps(ctx) {
 		base = g.config.LocalURL.String()
 	}
-	if !w.IsDefault {
-		base += "/w/" + w.Slug
+	if !workspace.IsDefault {
+		base += "/w/" + workspace.Slug
 	}
-	if inst.IsNamesake {
-		name = inst.ID
+
+	info := &model.ServiceInfo{
+		URL:      base + model.ServicesPath + "/" + g.serviceRef(ctx, v, inst),
+		LocalURL: g.config.LocalURL.String(),
 	}
-	info := &model.ServiceInfo{URL: base + model.ServicesPath + "/" + name}
 	if len(inst.Spec.Models) > 0 {
 		info.ModelsURL = base + model.ModelsPath + "/v1"
 	}
 	return info
+}
+
+// serviceRef returns a service's name if that leads the caller in ctx to it, and otherwise its ID.
+func (g *Gate) serviceRef(ctx context.Context, v state.View, inst *model.Instance) string {
+	// The owner can always use the name, but she passes the URL of a shared service on to her colleagues.
+	if inst.IsShared() && !inst.HasSharedName {
+		return inst.ID
+	}
+
+	caller, err := PrincipalOf(ctx)
+	if err != nil {
+		return inst.ID
+	}
+
+	found, err := g.newRouter(v, caller, inst.Workspace).ByName(inst.Name)
+	if err != nil || found == nil || found.ID != inst.ID {
+		return inst.ID
+	}
+	return inst.Name
 }
