@@ -50,6 +50,44 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
+// Issuer says who signed the daemon's certificate, which determines whether other programs accept it.
+type Issuer int
+
+const (
+	IssuedByPublicCA  Issuer = iota // a CA that the system trusts; also used for a connection without TLS
+	IssuedByPrivateCA               // a CA that this client was told to trust
+	IssuedByCluster                 // the cluster's own CA, whose certificates only berth can verify
+)
+
+// CertificateIssuer returns who signed the daemon's certificate. Call it after a request has succeeded.
+func (c *Client) CertificateIssuer() Issuer {
+	hasOwnCA := c.options.CAHash != "" || c.options.CAFile != ""
+	switch {
+	case c.sawClusterCertificate.Load():
+		return IssuedByCluster
+	case hasOwnCA && strings.HasPrefix(c.base, "https:"):
+		return IssuedByPrivateCA
+	default:
+		return IssuedByPublicCA
+	}
+}
+
+// watchCertificates makes connections with the given configuration record what CertificateIssuer needs.
+func (c *Client) watchCertificates(config *tls.Config) {
+	verify := config.VerifyConnection
+	if verify == nil {
+		return // without a pinned CA, the cluster's own certificates aren't accepted
+	}
+
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := verify(s); err != nil {
+			return err
+		}
+		c.sawClusterCertificate.Store(isServerCertificate(s.PeerCertificates[0]))
+		return nil
+	}
+}
+
 // errAuthorityChanged means that the daemon's certificate doesn't come from the CA in Options.CAHash. Either there's
 // a new cluster at the same address, or someone is intercepting the connection.
 var errAuthorityChanged = errors.New("signed by a different CA than expected")

@@ -72,6 +72,8 @@ var ContainerFlags = FlagHints{
 	{"tmpfs storage-opt disk-size", "use --storage 100GiB for disk space, or --shm-size for /dev/shm"},
 	{"platform", "the image must match the node's architecture"},
 	{"stop-timeout grace-period", "use --stop-grace 2m to set the time between SIGTERM and SIGKILL"},
+	{"health-cmd healthcheck health-check readiness-probe liveness-probe readiness-path ready-path probe",
+		"use --health-path /ready for a service (--serve)"},
 	{"log-driver log-opt", "output is always saved; view it with berth logs NAME"},
 
 	{"accelerators instance-type", "use --gpus 2 --gpu-type A100"},

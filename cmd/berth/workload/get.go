@@ -90,8 +90,9 @@ type instanceReport struct {
 	SecretValues map[string]string  `json:"secret_values,omitempty"` // only with --show-secrets
 	Runs         []model.Run        `json:"runs,omitempty"`          // oldest first
 
-	hiddenSecrets []string // names of the secrets left out without --show-secrets
-	forwardAdvice string   // a suggested port-forward command, if the endpoints can't be reached from here
+	hiddenSecrets     []string // names of the secrets left out without --show-secrets
+	certificateAdvice []string // what a service's callers must do if they can't verify berthd's certificate
+	forwardAdvice     string   // a suggested port-forward command, if the endpoints can't be reached from here
 }
 
 // newInstanceReport fetches the rest of the information that berth get shows for inst. If a part can't be fetched, it
@@ -155,6 +156,7 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	r.Endpoints = access.Endpoints
 	r.forwardAdvice = portForwardAdvice(ctx, cl, access)
 	r.ServiceURLs = completeURLs(cl, access.Service)
+	r.certificateAdvice = certificateAdvice(cl, r.ServiceURLs)
 	if showSecrets {
 		r.SecretValues = access.Secrets
 	} else {
@@ -235,6 +237,9 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 	return []output.Section{
 		{Label: "Endpoints", Rows: rows},
 		{Label: "Note", Text: n.About(r.Instance, r.forwardAdvice)},
+		{Label: "Certificate", IsVerbatim: true, Rows: output.Map(r.certificateAdvice, func(line string) []string {
+			return []string{line}
+		})},
 		secrets,
 	}
 }

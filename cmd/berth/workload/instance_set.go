@@ -163,6 +163,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		printImmediateChanges(a, c, inst)
 		printNextStartChanges(a, n, inst)
 	}
+	if c.Flags().Changed(accessKey) && isSharedService(inst) {
+		a.PrintLine("  %s", sharedServiceNote)
+	}
 	return nil
 }
 

@@ -75,6 +75,9 @@ func syncCommand(a *cli.App) *cobra.Command {
 			// Even a failed sync may have changed files that the setup depends on, so warn before returning err.
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
 			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
+			if servesOldCode(c.Context(), cl, inst, done) {
+				noteOldCode(c.Context(), a, cl, inst)
+			}
 			if err != nil {
 				return err
 			}

@@ -163,6 +163,9 @@ func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	if conflicts := conflictError(inst.Name, done.Conflicts); conflicts != nil {
 		warnWithAdvice(a, conflicts)
 	}
+	if servesOldCode(ctx, cl, inst, done) {
+		u.staleService = inst.ID
+	}
 	return err
 }
 

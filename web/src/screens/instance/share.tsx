@@ -156,8 +156,10 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
           </div>
         )}
         <p class="soft">
-          Anyone with access to a notebook can run code in it and read its files and secrets. Revoking access takes
-          effect immediately, but doesn't undo their changes.
+          {instance.service
+            ? "Anyone with access can use the service's whole API, even to change or delete its data."
+            : "Anyone with access to a notebook can run code in it and read its files and secrets."}{" "}
+          Revoking access takes effect immediately, but doesn't undo their changes.
         </p>
         <Addresses instance={instance} details={details} />
       </div>
