@@ -28,8 +28,9 @@ const (
 	healthTimeout = time.Minute
 	// maxFailedChecks is the number of failed checks that span three minutes.
 	maxFailedChecks = 7
-	// maxSilentWork is how long open requests excuse failed checks if the server sends none of them anything.
-	maxSilentWork = 30 * time.Minute
+	// maxSilentWork is how long open requests excuse failed checks if the server sends none of them anything. With the
+	// checks that follow, that makes ten minutes, after which OpenAI's client libraries give up too.
+	maxSilentWork = 7 * time.Minute
 	// healthLoadMargin is how long a health check can show in a GPU's utilization, which the driver averages.
 	healthLoadMargin = 2 * time.Second
 )

@@ -59,7 +59,7 @@ type serviceFault struct {
 
 const (
 	answerLost  = `^502.*received the request|unexpected EOF`
-	gatewayGone = `^503.*(restarting|shutting down)|EOF|refused|reset|closed`
+	gatewayGone = `^50[23].*(restarting|shutting down)|EOF|refused|reset|closed`
 	nodeGone    = `^503.*(unreachable|reach|queued|restarting|shutting down|connected)|` + answerLost
 )
 
@@ -72,7 +72,7 @@ var dayFaults = []serviceFault{
 		time.Sleep(5 * time.Minute) // as long as vLLM takes to notice
 		e.exit()
 	}},
-	{"dead engine", 6 * time.Minute, `^503.*engine is dead|` + answerLost, func(d *serviceDay, _ *Host) {
+	{"dead engine", 11 * time.Minute, `^503.*engine is dead|` + answerLost, func(d *serviceDay, _ *Host) {
 		d.engine.Load().dead.Store(true)
 	}},
 	{"crash and two failed starts", time.Second, answerLost, func(d *serviceDay, _ *Host) {
