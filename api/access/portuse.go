@@ -24,6 +24,10 @@ func (g *Gate) serviceUse(r *http.Request, inst *model.Instance) model.PortUse {
 	// A forgotten tab keeps reopening its WebSocket. A script's WebSocket looks the same, down to the Origin header,
 	// but comes with a key instead of a cookie.
 	if isWebSocket(r) && hasBrowserSession(r) {
+		// The node can't see the messages of an encrypted connection, so it has to go by the amount of traffic.
+		if inst.Spec.Ports[0].Protocol == "HTTPS" {
+			return model.PortStream
+		}
 		return model.PortPoll
 	}
 	if g.isReconnect(r, inst) {
