@@ -11,7 +11,7 @@ import (
 )
 
 // Services are also reachable below two paths of berth's own hostname, which needs no wildcard DNS record. A container
-// then answers on berth's origin, so cookies are never accepted here, and responses are confined (confineToMount).
+// then answers on berth's origin, so cookies are never accepted here, and responses are confined (mountProxy).
 
 // IsServicePath reports whether a path, without a workspace prefix, leads to services.
 func IsServicePath(path string) bool {

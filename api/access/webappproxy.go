@@ -4,13 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/http/httputil"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,14 +17,18 @@ import (
 	"berth/state"
 )
 
-// This file is the reverse proxy to instances' web apps, such as Jupyter. A web app isn't trusted: it never sees
-// berth's credentials, and its response headers are filtered.
+// This file is the reverse proxy to instances' web apps, such as Jupyter. webappheaders.go filters the headers that
+// pass through it, and webapphost.go translates the app's address.
 
 const (
 	webAppDialTimeout = 10 * time.Second
 	// maxWebAppHeader limits the size of a container's response headers.
 	maxWebAppHeader = 256 << 10
+	// flushImmediately is the FlushInterval that flushes after every write, so that events aren't delayed.
+	flushImmediately = -1
 )
+
+var errForeignRedirect = errors.New("it redirects to another host, which could receive your API key")
 
 // IsWebApp reports whether a request is addressed to a web app's hostname.
 func (g *Gate) IsWebApp(r *http.Request) bool {
@@ -210,34 +212,28 @@ func (g *Gate) refuseAPIClient(w http.ResponseWriter, r *http.Request, err error
 	g.api.WriteError(w, r, err)
 }
 
-// webAppProxy returns a proxy that forwards r to a container's port. host is the hostname that transport dials and
-// pools connections by. If the transport is shared, host must be the run's ID, so that different runs never share
-// connections.
+// webAppProxy returns a proxy that forwards r from a web app's hostname to its port. host is the hostname that
+// transport dials and pools connections by. If the transport is shared, host must be the run's ID, so that different
+// runs never share connections.
 func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
 	transport http.RoundTripper) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme = strings.ToLower(port.Protocol)
-			p.Out.URL.Host = net.JoinHostPort(host, port.Number)
-			p.Out.URL.RawQuery = p.In.URL.RawQuery
-			p.SetXForwarded()
-			removeCredentials(p.Out.Header)
-
-			// After an upgrade to HTTP/2, later requests would bypass this proxy, along with their API keys.
-			if strings.EqualFold(p.Out.Header.Get("Upgrade"), "h2c") {
-				p.Out.Header.Del("Upgrade")
-				p.Out.Header.Del("Connection")
-			}
+			routeToContainer(p, host, port)
+			addressToLocalhost(p, port)
 		},
 		Transport:     finalResponses{transport},
-		FlushInterval: -1, // flush after every write, so that events aren't delayed
+		FlushInterval: flushImmediately,
 		ModifyResponse: func(res *http.Response) error {
 			cleanWebAppResponse(res.Header)
 
-			// Don't let a web app redirect an API key elsewhere. Clients drop Authorization when they follow a redirect
-			// to another host, but they keep X-Api-Key.
-			for _, to := range res.Header["Location"] {
-				if isAPIKey(r.Header.Get("X-Api-Key")) && g.leavesWebApp(r, to) {
+			locations := res.Header["Location"]
+			for i, location := range locations {
+				locations[i] = publicLocation(location, r, port)
+
+				// Don't let a web app redirect an API key elsewhere. Clients drop Authorization when they follow a
+				// redirect to another host, but they keep X-Api-Key.
+				if isAPIKey(r.Header.Get("X-Api-Key")) && g.leavesWebApp(r, locations[i]) {
 					return errForeignRedirect
 				}
 			}
@@ -251,6 +247,22 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
 			}
 			g.refuseVisitor(w, r, webAppName{}, err)
 		},
+	}
+}
+
+// routeToContainer directs a request to a container's port, without berth's credentials. host is the hostname that the
+// transport dials.
+func routeToContainer(p *httputil.ProxyRequest, host string, port *model.Port) {
+	p.Out.URL.Scheme = strings.ToLower(port.Protocol)
+	p.Out.URL.Host = net.JoinHostPort(host, port.Number)
+	p.Out.URL.RawQuery = p.In.URL.RawQuery
+	p.SetXForwarded()
+	removeCredentials(p.Out.Header)
+
+	// After an upgrade to HTTP/2, later requests would bypass this proxy, along with their API keys.
+	if strings.EqualFold(p.Out.Header.Get("Upgrade"), "h2c") {
+		p.Out.Header.Del("Upgrade")
+		p.Out.Header.Del("Connection")
 	}
 }
 
@@ -343,69 +355,3 @@ func (webAppConn) RemoteAddr() net.Addr             { return &net.UnixAddr{} }
 func (webAppConn) SetDeadline(time.Time) error      { return nil }
 func (webAppConn) SetReadDeadline(time.Time) error  { return nil }
 func (webAppConn) SetWriteDeadline(time.Time) error { return nil }
-
-// isBerthCookie reports whether a cookie belongs to berth.
-func isBerthCookie(cookie string) bool {
-	name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
-	name = strings.TrimPrefix(strings.ToLower(name), "__host-")
-	return strings.HasPrefix(name, "berth_")
-}
-
-// removeCredentials removes berth's cookies and API keys from a request to a container.
-func removeCredentials(h http.Header) {
-	var others []string
-	for _, line := range h.Values("Cookie") {
-		cookies := strings.Split(line, ";")
-		others = append(others, slices.DeleteFunc(cookies, isBerthCookie)...)
-	}
-	h.Del("Cookie")
-	if len(others) > 0 {
-		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
-	}
-
-	// A request can carry more than one key, so repeat until none is left.
-	for key := credential(h); isAPIKey(key); key = credential(h) {
-		removeHeadersWith(h, key)
-	}
-	if isAPIKey(h.Get("X-Api-Key")) {
-		h.Del("X-Api-Key")
-	}
-}
-
-// removeHeadersWith removes every header that contains secret, since some clients send their key in more than one.
-func removeHeadersWith(h http.Header, secret string) {
-	maps.DeleteFunc(h, func(_ string, values []string) bool {
-		return secret != "" && strings.Contains(strings.Join(values, ","), secret)
-	})
-}
-
-// cleanWebAppResponse removes everything from a response's headers that could have an effect beyond this web app:
-// berth's cookies, the Domain attribute of other cookies, instructions to the browser about other hostnames or future
-// instances, and instructions to a reverse proxy.
-func cleanWebAppResponse(h http.Header) {
-	blocked := []string{
-		"Clear-Site-Data",
-		"Service-Worker-Allowed",
-		"Alt-Svc",
-		"Strict-Transport-Security",
-		"Nel",
-		"Report-To",
-		"X-Request-Id",
-	}
-	for _, name := range blocked {
-		h.Del(name)
-	}
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Accel-") })
-
-	cookies := slices.DeleteFunc(h.Values("Set-Cookie"), isBerthCookie)
-	h.Del("Set-Cookie")
-	for _, cookie := range cookies {
-		parts := strings.Split(cookie, ";") // name and value, then the attributes
-		attributes := slices.DeleteFunc(parts[1:], func(attribute string) bool {
-			name, _, _ := strings.Cut(attribute, "=")
-			return strings.EqualFold(strings.TrimSpace(name), "domain")
-		})
-		parts = append(parts[:1], attributes...)
-		h.Add("Set-Cookie", strings.Join(parts, ";"))
-	}
-}

@@ -51,6 +51,11 @@ func newWebAppRig(t *testing.T, options string) *webAppRig {
 			<-r.Context().Done() // the response has no end
 			return
 		}
+		if r.URL.Path == "/redirect" {
+			w.Header().Set("Location", r.Header.Get("X-Redirect-To"))
+			w.WriteHeader(http.StatusFound)
+			return
+		}
 		if r.Header.Get("Upgrade") != "" {
 			ws, err := websocket.Accept(w, r, nil)
 			if err != nil {
@@ -146,7 +151,7 @@ func TestWebAppLogin(t *testing.T) {
 	if cookies := seen.Header.Get("Cookie"); cookies != "other=2" {
 		t.Errorf("the container gets the cookies %q", cookies)
 	}
-	if "http://"+seen.Host != webApp.url || seen.Header.Get("X-Forwarded-Host") != seen.Host ||
+	if seen.Host != "localhost:8888" || "http://"+seen.Header.Get("X-Forwarded-Host") != webApp.url ||
 		seen.Header.Get("X-Forwarded-Proto") != "http" || seen.Header.Get("X-Forwarded-For") != "127.0.0.1" {
 		t.Errorf("the container gets Host %s and %v", seen.Host, seen.Header)
 	}
