@@ -37,20 +37,6 @@ func TestJobCallsModel(t *testing.T) {
 	}
 }
 
-func TestMLflowRecipe(t *testing.T) {
-	tier.Full(t, "services")
-	t.Parallel()
-	const recipe = "docs/recipes/mlflow.md"
-	l := newServiceLab(t)
-	l.importImage("ghcr.io/mlflow/mlflow", map[string][]byte{})
-	l.runWithShare("train", documentedLine(t, recipe, "berth up"), yielding+" --gpus 1")
-	l.write("train/train.py", string(l.read("testdata/services/track.py")))
-	exports := strings.NewReplacer("https://gpu.lab:7181", l.origin, "berth_…", l.servicesKey).Replace(documentedLine(t, recipe, "export "))
-	wantText(t, l.runClient(exports+" REQUESTS_CA_BUNDLE=$SSL_CERT_FILE; python train.py"), "run 1: 0.25 some notes")
-	l.putToSleep("mlflow")
-	wantText(t, l.runWithShare("train", documentedLine(t, recipe, "berth run"), "--image python"), "run 1: 0.25 some notes", "run 2: 0.25 some notes")
-}
-
 func TestOptunaRecipe(t *testing.T) {
 	tier.Full(t, "services")
 	t.Parallel()

@@ -59,7 +59,8 @@ func newBrowser(t *testing.T) *browser.Browser {
 func browse(t *testing.T, b *browser.Browser, what string, steps ...browser.Step) {
 	t.Helper()
 	if err := b.Do(steps...); err != nil {
-		t.Fatalf("%s: %v (build/notebook-failed.png shows the page: %v)", what, err, b.Screenshot("../../build/notebook-failed.png"))
+		picture := "build/" + t.Name() + "-failed.png"
+		t.Fatalf("%s: %v (%s shows the page: %v)", what, err, picture, b.Screenshot("../../"+picture))
 	}
 }
 

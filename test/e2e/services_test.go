@@ -40,32 +40,77 @@ type serviceLab struct {
 	servicesKey string // another member's
 }
 
-var installingPrograms sync.Mutex
+// labDomain is the domain of a serviceLab's web apps. It isn't under localhost, which some apps trust.
+const labDomain = "gpu.test"
 
+// newServiceLab returns a lab with llama-server and the clients of model servers.
 func newServiceLab(t *testing.T) *serviceLab {
 	t.Helper()
+	return startServiceLab(t, modelServerPrefix(t), nil)
+}
+
+func modelServerPrefix(t *testing.T) string {
+	t.Helper()
+	return condaPrefix(t, conda.FallbackPython, "llama.cpp=*=cpu*", "gguf", "openai", "optuna", "nodejs=26")
+}
+
+func condaPrefix(t *testing.T, packages ...string) string {
+	t.Helper()
 	need.Programs(t, conda.Program)
-	installingPrograms.Lock()
-	// conda-forge has no pandas or MLflow for the latest Python yet.
-	prefix, err := conda.Prefix(t.Context(), "../../build", conda.FallbackPython,
-		"llama.cpp=*=cpu*", "gguf", "openai", "optuna", "mlflow-skinny", "flask", "flask-cors", "pandas", "nodejs=26")
-	installingPrograms.Unlock()
+
+	prefix, err := conda.Prefix(t.Context(), buildDirectory, packages...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address, certificate := ports.Reserve(t), writeDomainCertificate(t, "gpu.lab")
+	return prefix
+}
+
+// startServiceLab starts a lab whose containers run the programs under prefix. shares maps the names of more read-only
+// shares to their directories.
+func startServiceLab(t *testing.T, prefix string, shares map[string]string) *serviceLab {
+	t.Helper()
+	address := ports.Reserve(t)
+	certificate := writeDomainCertificate(t, labDomain)
 	d := newDaemon(t, "--node-cpu-milli", "16000", "--node-memory-mib", "65536", "--node-storage-mib", "409600",
-		"--tls-api=true", "--tls-listen", address, "--tls-certificate", certificate, "--tls-key", certificate)
-	d.runOnHost("sh", "-c", `printf "[[share]]\nname = 'programs'\npath = '%s'\n" "$0" >berthd.toml`, prefix)
-	d.Args = append(d.Args, "--config", filepath.Join(d.Dir, "berthd.toml"))
+		"--tls-api=true", "--tls-listen", address, "--tls-domain", labDomain,
+		"--tls-certificate", certificate, "--tls-key", certificate)
+
+	// The programs' share is the whole build directory, because a virtual environment links to a conda prefix.
+	const share = "[[share]]\nname = %q\npath = %q\n"
+	config := fmt.Sprintf(share, "programs", absoluteBuildDirectory(t))
+	for name, dir := range shares {
+		config += fmt.Sprintf(share, name, dir)
+	}
+	configFile := filepath.Join(d.Dir, "berthd.toml")
+	if err := os.WriteFile(configFile, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d.Args = append(d.Args, "--config", configFile)
 	d.Up()
-	l := &serviceLab{person: d.newPerson("anna"), prefix: prefix, certificate: certificate, origin: strings.Replace(address, "127.0.0.1", "https://localhost", 1)}
-	l.servicesKey = strings.TrimSpace(d.newPerson("bob").must("key", "create", "--services-only").Stdout)
+
+	l := &serviceLab{
+		person:      d.newPerson("anna"),
+		prefix:      prefix,
+		certificate: certificate,
+		origin:      strings.Replace(address, "127.0.0.1", "https://localhost", 1),
+		servicesKey: strings.TrimSpace(d.newPerson("bob").must("key", "create", "--services-only").Stdout),
+	}
 	if err := os.CopyFS(filepath.Join(l.home, "train"), os.DirFS("testdata/services")); err != nil {
 		t.Fatal(err)
 	}
 	l.importImage("python", map[string][]byte{})
 	return l
+}
+
+const buildDirectory = "../../build"
+
+func absoluteBuildDirectory(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs(buildDirectory)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
 // importImage adds the host's C library to files, because that's all the share's programs need.
@@ -91,18 +136,19 @@ func (l *serviceLab) read(path string) []byte {
 	return content
 }
 
-// importModelServer imports llama-server under the name of vLLM's image. It takes the same --model flag.
+// importModelServer imports llama-server under the name of vLLM's image. Its first argument is the model too.
 func (l *serviceLab) importModelServer() {
 	l.T.Helper()
 	l.runClient("python tiny_model.py ../tiny.gguf")
 	l.importImage("vllm/vllm-openai", map[string][]byte{"models/" + qwen: l.read(l.home + "/tiny.gguf")},
-		"sh", "-c", `cd /models && exec llama-server --port 8000 --threads 1 --n-predict 8 "$@"`, "sh")
+		"sh", "-c", `cd /models && exec llama-server --port 8000 --threads 1 --n-predict 8 --model "$@"`, "sh")
 }
 
 // runWithShare runs a berth up or berth run command line, with the share and more flags added.
 func (l *serviceLab) runWithShare(dir, line, flags string) string {
 	l.T.Helper()
-	return l.sh(dir, regexp.MustCompile(`^berth \w+`).ReplaceAllString(line, "$0 --share programs:"+l.prefix+" "+flags))
+	flags = "--share programs:" + absoluteBuildDirectory(l.T) + " " + flags
+	return l.sh(dir, regexp.MustCompile(`^berth \w+`).ReplaceAllString(line, "$0 "+flags))
 }
 
 // runClient runs a command line on the host, with only the variables that tell clients how to reach berth.

@@ -72,6 +72,8 @@ func (f *failures) explain(err error) error {
 // Options configures the tab. The zero value gives a window of 1280 × 860 pixels.
 type Options struct {
 	Width, Height int
+	// TrustAnyCertificate makes the browser accept a test's own TLS certificate.
+	TrustAnyCertificate bool
 }
 
 // New starts Chromium with an empty tab. Call Close to stop it.
@@ -103,6 +105,7 @@ func New(o Options) (*Browser, error) {
 		chromedp.Flag("disable-quic", true),
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("disable-sync", true),
+		chromedp.Flag("ignore-certificate-errors", o.TrustAnyCertificate),
 	)
 
 	if os.Geteuid() == 0 { // Chromium's sandbox doesn't work for root

@@ -71,11 +71,12 @@ func (n browserNetwork) enter(program *exec.Cmd) {
 	program.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
 
-// resolver resolves host names. Like Chromium itself, it maps localhost and its subdomains to the loopback address.
+// resolver resolves host names. Like Chromium itself, it maps localhost and its subdomains to the loopback address. It
+// does the same for the reserved domain .test, for tests of apps that treat localhost specially.
 type resolver struct{ socks5.DNSResolver }
 
 func (r resolver) Resolve(ctx context.Context, name string) (context.Context, net.IP, error) {
-	if name == "localhost" || strings.HasSuffix(name, ".localhost") {
+	if name == "localhost" || strings.HasSuffix(name, ".localhost") || strings.HasSuffix(name, ".test") {
 		return ctx, net.IPv4(127, 0, 0, 1), nil
 	}
 	return r.DNSResolver.Resolve(ctx, name)
