@@ -76,7 +76,8 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 
 	if isRootServiceWorker(r) {
 		return model.Errorf(model.CodeDenied,
-			"root-scoped service workers aren't allowed because they would also control future instances with this name")
+			"root-scoped service workers aren't allowed "+
+				"because they would also control future instances with this name")
 	}
 
 	if isServiceRequest { // handled separately, because it can wake the service
