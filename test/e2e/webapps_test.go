@@ -12,9 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
-
 	"berth/test/support/browser"
 	"berth/test/support/conda"
 	testdaemon "berth/test/support/daemon"
@@ -141,14 +138,22 @@ func TestJupyterLabInBrowser(t *testing.T) {
 	l := newWebAppLab(t, webAppVenv(t))
 	l.runWithShare("apps", "berth up nb -t jupyter-notebook --image python", smallVolume)
 
-	b := l.openWebApp("nb")
-	browse(t, b, "create a notebook",
+	// JupyterLab ignores keys until it has loaded the notebook, seen it get the focus and connected to a kernel.
+	const keepRunning = `void setInterval(() => {
+		const editor = document.querySelector('.jp-Notebook .cm-content');
+		editor.focus();
+		editor.dispatchEvent(new FocusEvent('focus'));
+		if (!editor.innerText.includes('6*7')) {
+			document.execCommand('insertText', false, 'print(6*7)');
+			return;
+		}
+		editor.dispatchEvent(new KeyboardEvent('keydown', {key: 'Enter', keyCode: 13, ctrlKey: true, bubbles: true}));
+	}, 3000)`
+
+	browse(t, l.openWebApp("nb"), "run a cell in a new notebook",
 		browser.Click(`.jp-LauncherCard[data-category="Notebook"]`),
-		browser.Fill(".jp-Notebook .cm-content", "print(6*7)"),
-		browser.SeeText("(ipykernel) | Idle"),
-	)
-	browse(t, b, "run a cell",
-		chromedp.KeyEvent(kb.Enter, chromedp.KeyModifiers(chromedp.ModifierShift)),
+		browser.See(".jp-Notebook .cm-content"),
+		browser.Script(keepRunning),
 		browser.WaitFor(`document.querySelector('.jp-OutputArea-output')?.innerText.trim() === '42'`),
 	)
 }
