@@ -32,7 +32,7 @@ const (
 // fetch gives up.
 const MaxServiceHold = 270 * time.Second
 
-// AnnouncedOutage records what a service's owner was last told. The zero value means that she was told nothing.
+// AnnouncedOutage records what a service's owner was last told. The zero value means nothing yet.
 type AnnouncedOutage struct {
 	Reason OutageReason `cbor:"1,keyasint"`
 	At     time.Time    `cbor:"2,keyasint"`

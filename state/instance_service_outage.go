@@ -116,7 +116,7 @@ func (v View) hasLostGPU(run *model.Run) bool {
 }
 
 // AnnounceOutage tells a service's owner that requests are being refused. The server that refused one proposes it,
-// because a refusal leaves no other trace in the log. The command does nothing if she was told recently.
+// because a refusal leaves no other trace in the log. The command does nothing if the owner was told recently.
 type AnnounceOutage struct {
 	ID      string             `cbor:"1,keyasint"`
 	Reason  model.OutageReason `cbor:"2,keyasint"`

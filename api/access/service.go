@@ -13,7 +13,9 @@ import (
 // callService passes an admitted request on to a service, and wakes the service if necessary. mount is the path under
 // which the caller sees the service, or empty if it has its own hostname. An error means that nothing was sent.
 func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.Instance, mount string) error {
-	if len(inst.Spec.Models) > 0 && r.Method == http.MethodGet && slices.Contains(modelLists, r.URL.Path) && inst.Status != model.StatusRunning {
+	// Chat UIs keep asking for the list of models, so berth answers for a service that isn't running.
+	listsModels := r.Method == http.MethodGet && slices.Contains(modelLists, r.URL.Path)
+	if listsModels && len(inst.Spec.Models) > 0 && inst.Status != model.StatusRunning {
 		return writeModels(w, "", inst)
 	}
 

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"berth/model"
 	"berth/test/support/browser"
 	"berth/test/support/daemon"
 	"berth/test/support/lab"
@@ -52,4 +53,20 @@ func TestSleepingService(t *testing.T) {
 	putToSleep()
 	p.do("Stop ends the sleep", browser.ClickText("Stop and disable waking"), browser.SeeText("Your service is stopped (requested by tern). Requests won't start it."),
 		browser.WaitFor(`!document.body.innerText.includes("Open web app")`))
+}
+
+func TestHomeScreenNamesAServiceThatIsDown(t *testing.T) {
+	t.Parallel()
+	d := daemon.New(t)
+	d.Up()
+	d.Prepare()
+	d.Run("up", "-d", "chat", "-t", "demo", "--serve", "8000", "--", "true")
+	d.WaitStatus("chat", model.StatusFailed, model.ReasonExited)
+
+	p := newPage(t, d)
+	p.signIn(d.Client, "")
+	p.do("the warning", browser.ClickText("Details"), browser.SeeText("/chat is off after a failure (exited)"))
+	if err := p.b.Screenshot("../../build/web/service-down.png"); err != nil {
+		t.Error(err)
+	}
 }
