@@ -35,7 +35,7 @@ func (v View) ServiceOutage(inst *model.Instance, now time.Time) *model.Outage {
 		return &model.Outage{
 			Reason: model.OutageFailed,
 			Text: message.New("off after a failure (%s)", words.Reason(run.Reason)).
-				Advise("To see why: `berth logs %s`. To start it again: `berth start %s`", name, name),
+				Advise("To see why: `berth get %s`. To start it again: `berth start %s`", name, name),
 		}
 
 	case run.Phase.IsActive() && node != nil && !node.Reachable:
