@@ -34,7 +34,6 @@ const (
 //   - /gradio_api/queue/data is a stream for a call that takes nine minutes, and reports no progress.
 //   - /ws is a WebSocket that stays silent.
 func withStreamingApp(t *testing.T, test func(t *testing.T, h *Host, anna *User)) {
-	tier.Gate(t)
 	var rack *Rack
 	serve := func(ctx context.Context, spec runtime.Spec) int {
 		retry.Sleep(ctx, serverLoadTime, nil)
@@ -171,6 +170,7 @@ func awaitClose(conn net.Conn) {
 }
 
 func TestServiceStaysAwakeDuringACall(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, _ *Host, anna *User) {
 		upService(anna, "app")
 		page := openTab(t, anna, "app")
@@ -189,6 +189,7 @@ func TestServiceStaysAwakeDuringACall(t *testing.T) {
 }
 
 func TestNotebookStaysUpDuringACall(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, h *Host, anna *User) {
 		anna.Berth("up", "nb", "--image", Image, "-p", "8000", "--gpus", "1", "--idle-timeout", "5m", "--", "serve")
 		run, _ := anna.AwaitRunning("nb", 1)
@@ -221,6 +222,7 @@ func TestNotebookStaysUpDuringACall(t *testing.T) {
 }
 
 func TestUnusedGradioClientLetsAServiceSleep(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, _ *Host, anna *User) {
 		upService(anna, "app")
 		const heartbeat = "GET /services/app/heartbeat?session=1"
@@ -240,6 +242,7 @@ func TestUnusedGradioClientLetsAServiceSleep(t *testing.T) {
 }
 
 func TestWebSocketWakesAService(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, _ *Host, anna *User) {
 		const accepted, refused = http.StatusSwitchingProtocols, http.StatusServiceUnavailable
 		upService(anna, "app")
@@ -281,6 +284,7 @@ func TestWebSocketWakesAService(t *testing.T) {
 }
 
 func TestSleepNow(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, h *Host, anna *User) {
 		bob := h.AddMember("bob")
 		upService(anna, "app", "--gpus", "1", "--access", "web=members")
@@ -301,6 +305,7 @@ func TestSleepNow(t *testing.T) {
 }
 
 func TestBrowserGetsNoJSONFromASleepingService(t *testing.T) {
+	tier.Gate(t)
 	withStreamingApp(t, func(t *testing.T, _ *Host, anna *User) {
 		upService(anna, "app")
 		page := openTab(t, anna, "app")

@@ -37,7 +37,6 @@ type notesLab struct {
 }
 
 func withNotesLab(t *testing.T, workers int, test func(*testing.T, *notesLab)) {
-	tier.Gate(t)
 	l := &notesLab{copies: map[string]bool{}}
 	config := Config{Servers: 1, Workers: workers, GPUs: 1, Programs: map[string]Program{"notes": l.serve}, Notify: l.notify}
 
@@ -144,6 +143,7 @@ func (l *notesLab) wantMoved(attempt int) {
 }
 
 func TestServiceLeavesDeadNode(t *testing.T) {
+	tier.Gate(t)
 	for name, lose := range map[string]func(*Rack, ...*Host){"cut off": (*Rack).CutOff, "powered off": (*Rack).PowerOff} {
 		t.Run(name, func(t *testing.T) {
 			withNotesLab(t, 2, func(t *testing.T, l *notesLab) {
@@ -183,6 +183,7 @@ func (l *notesLab) readFile(path string) string {
 
 // The cluster ends the run before it knows how long it lived, and the node has to tell it later.
 func TestMovedServiceIsChargedForTheTimeThatItRan(t *testing.T) {
+	tier.Gate(t)
 	withNotesLab(t, 2, func(t *testing.T, l *notesLab) {
 		l.writeAroundBackup()
 		l.CutOff(l.home)
@@ -207,6 +208,7 @@ func TestMovedServiceIsChargedForTheTimeThatItRan(t *testing.T) {
 }
 
 func TestRequestMovesSleepingServiceOffDeadNode(t *testing.T) {
+	tier.Gate(t)
 	// A request that comes before the failover time is held until then.
 	for _, deadFor := range []time.Duration{failover / 2, 10 * time.Minute} {
 		t.Run(deadFor.String(), func(t *testing.T) {
@@ -227,6 +229,7 @@ func TestRequestMovesSleepingServiceOffDeadNode(t *testing.T) {
 }
 
 func TestWakingServiceLeavesDeadNode(t *testing.T) {
+	tier.Gate(t)
 	withNotesLab(t, 2, func(t *testing.T, l *notesLab) {
 		l.writeAroundBackup()
 		awaitSleep(l.anna, "notes")
@@ -241,6 +244,7 @@ func TestWakingServiceLeavesDeadNode(t *testing.T) {
 }
 
 func TestServiceWithoutBackupWaitsForItsNode(t *testing.T) {
+	tier.Gate(t)
 	withNotesLab(t, 2, func(t *testing.T, l *notesLab) {
 		l.write("only copy")
 		l.CutOff(l.home)
@@ -256,6 +260,7 @@ func TestServiceWithoutBackupWaitsForItsNode(t *testing.T) {
 
 // The only other node that takes runs is a server, which doesn't trust a worker's backups.
 func TestServiceWithoutOtherNodeKeepsItsFiles(t *testing.T) {
+	tier.Gate(t)
 	withNotesLab(t, 1, func(t *testing.T, l *notesLab) {
 		l.root.Berth("admin", "node", "uncordon", l.root.Name)
 		l.writeAroundBackup()
@@ -270,6 +275,7 @@ func TestServiceWithoutOtherNodeKeepsItsFiles(t *testing.T) {
 }
 
 func TestServiceMovesOnceAGPUIsFree(t *testing.T) {
+	tier.Gate(t)
 	withNotesLab(t, 2, func(t *testing.T, l *notesLab) {
 		submit(l.anna, "train", "--gpus", "1", "--", "train")
 		l.anna.AwaitRunning("train", 1)

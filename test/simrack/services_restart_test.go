@@ -33,7 +33,6 @@ type streamLab struct {
 
 // withEachBerthd runs test once for each berthd that a response passes through.
 func withEachBerthd(t *testing.T, test func(*testing.T, *streamLab)) {
-	tier.Gate(t)
 	for i, role := range []string{"gateway", "forwarder", "node"} {
 		t.Run(role, func(t *testing.T) {
 			l := &streamLab{}
@@ -101,6 +100,7 @@ func (l *streamLab) restart() time.Duration {
 }
 
 func TestRestartLetsResponsesFinish(t *testing.T) {
+	tier.Gate(t)
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		var calls sync.WaitGroup
 		for _, request := range []string{
@@ -125,6 +125,7 @@ func TestRestartLetsResponsesFinish(t *testing.T) {
 
 // Gradio's page receives the result of a call on a request that looks like a poll.
 func TestRestartLetsAPagesStreamFinish(t *testing.T) {
+	tier.Gate(t)
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		var call sync.WaitGroup
 		call.Go(func() {
@@ -140,6 +141,7 @@ func TestRestartLetsAPagesStreamFinish(t *testing.T) {
 }
 
 func TestRestartWaitsForABoundedTime(t *testing.T) {
+	tier.Gate(t)
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		var calls sync.WaitGroup
 		calls.Go(func() {
@@ -164,6 +166,7 @@ func TestRestartWaitsForABoundedTime(t *testing.T) {
 }
 
 func TestRestartDoesNotWaitForIdleStreams(t *testing.T) {
+	tier.Gate(t)
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var calls sync.WaitGroup
@@ -202,6 +205,7 @@ func (l *streamLab) openWebSocket(ctx context.Context, path string) {
 
 // Each request is either answered in full, or refused in a way that tells the client to try again.
 func TestRestartIsNotHeldUpByNewRequests(t *testing.T) {
+	tier.Gate(t)
 	withEachBerthd(t, func(t *testing.T, l *streamLab) {
 		var calls sync.WaitGroup
 		for i := range 19 { // the last one is sent just before berthd exits
