@@ -253,6 +253,7 @@ func drawServiceLine(random *rand.Rand, view View, newID string) string {
 
 	node := pick("n1", "n2", "n3")
 	meter := billing.Meters.Get(view, run.ID)
+	crash := "report " + run.Node + " run=" + run.ID + ":failed"
 	switch {
 	case inst.IsSleeping():
 		return "WakeService by=" + inst.Owner + " ID=" + inst.ID
@@ -261,9 +262,12 @@ func drawServiceLine(random *rand.Rand, view View, newID string) string {
 	case meter == nil || !run.Phase.IsActive():
 		return "start " + inst.ID + " run=" + newID
 	case view.Node(run.Node).Reachable && run.Phase != model.PhaseRunning:
-		return nextLineOfRun(view, run, node)
+		next := nextLineOfRun(view, run, node)
+		return pick(next, next, next, next, next, crash)
 	case view.Node(run.Node).Reachable:
-		return pick("unreachable "+run.Node, "report "+run.Node+" run="+run.ID+":stopped", "BackUpVolume ID="+run.Volume)
+		unreachable := "unreachable " + run.Node
+		return pick(unreachable, unreachable, "report "+run.Node+" run="+run.ID+":stopped", "BackUpVolume ID="+run.Volume,
+			pick(crash, "SleepService by="+inst.Owner+" ID="+inst.ID))
 	}
 	return pick(fmt.Sprintf("expire %s/%d", run.ID, meter.Lease.GrantNumber), "restart "+inst.ID+" run="+newID, "tick")
 }

@@ -107,7 +107,7 @@ func (s *countedStream) startWatching(path string) {
 
 func (s *countedStream) replaceWatcher(next *io.PipeWriter) {
 	if previous := s.watcher.Swap(next); previous != nil {
-		previous.Close()
+		_ = previous.Close() // closing a pipe never fails
 	}
 }
 

@@ -248,6 +248,13 @@ func TestModelClients(t *testing.T) {
 		l.wantFromClient(client+qwen+" 1", streamedReply)
 	}
 
+	// On SIGTERM, llama-server exits with 0, as vLLM does when its engine dies.
+	for _, client := range clients {
+		l.must("exec", "qwen", "--", "killall", "llama-server")
+		wantText(l.T, l.must("wait", "qwen", "--for", "stopped").Stdout, "crashed: exit code 0")
+		l.wantFromClient(client+qwen+" 1", streamedReply)
+	}
+
 	l.putToSleep("qwen")
 	before := l.countRuns("qwen")
 	for range 2 { // asleep, then awake

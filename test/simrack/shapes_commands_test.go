@@ -142,7 +142,7 @@ const asksForPart = `^[a-z -]+ train[ :.].*Specify a (task|rank), e.g. .*train[_
 // otherCommands are the commands and command groups that don't act on a job.
 var otherCommands = []string{
 	"admin", "agents", "basics", "cache", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
-	"secret", "share", "ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
+	"secret", "share", "sleep", "ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
 }
 
 // wrappers maps commands that need a terminal or an ssh client to the commands that do their work.
