@@ -20,7 +20,8 @@ import (
 //
 // Stopping a healthy server is worse than being slow to notice a dead one, so any other result starts the count over.
 // That includes a timeout, which a server under load causes, and so does a container that's frozen for a backup. The
-// count also starts over when berthd restarts.
+// count also starts over when berthd restarts. A server that answers nothing at all may be hung, or may be working on
+// one long request. Only its owner can tell, so it's reported and left running.
 
 const (
 	healthInterval = 30 * time.Second
@@ -31,6 +32,8 @@ const (
 	// maxSilentWork is how long open requests excuse failed checks if the server sends none of them anything. With the
 	// checks that follow, that makes ten minutes, after which OpenAI's client libraries give up too.
 	maxSilentWork = 7 * time.Minute
+	// maxSilence is how long a server can answer neither health checks nor requests before it's reported.
+	maxSilence = 5 * time.Minute
 	// healthLoadMargin is how long a health check can show in a GPU's utilization, which the driver averages.
 	healthLoadMargin = 2 * time.Second
 )
@@ -40,6 +43,7 @@ type healthProgress struct {
 	nextCheckAt  time.Duration
 	failingSince time.Duration // 0 unless the latest check failed
 	failedChecks int           // since failingSince, not counting those that the server was too busy for
+	lastAnswerAt time.Duration // when a check last got a response; the first check counts as one
 }
 
 // healthResult is the outcome of one health check.
@@ -116,6 +120,7 @@ func (r *runner) judgeHealth(in input, result healthResult) {
 	}
 
 	problem := result.describeFailure(in.assignment, r.progress.lifecycle.Health)
+	r.noteSilence(in, result.err != nil && problem == "")
 	if problem == "" {
 		health.failingSince = 0
 		health.failedChecks = 0
@@ -138,6 +143,34 @@ func (r *runner) judgeHealth(in input, result healthResult) {
 			words.Duration(in.now-health.failingSince), problem)
 		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonUnhealthy, message)
 	}
+}
+
+// noteSilence keeps runner.unresponsiveSince up to date. unanswered says whether the latest check got no response.
+func (r *runner) noteSilence(in input, unanswered bool) {
+	health := &r.progress.health
+	if !unanswered || health.lastAnswerAt == 0 {
+		health.lastAnswerAt = in.now
+	}
+	silence := in.now - max(health.lastAnswerAt, time.Duration(r.lastOutputAt.Load()))
+
+	r.agent.mu.Lock()
+	defer r.agent.mu.Unlock()
+	if silence < maxSilence {
+		r.unresponsiveSince = time.Time{}
+	} else if r.unresponsiveSince.IsZero() {
+		r.unresponsiveSince = time.Now().Add(-silence)
+	}
+}
+
+// unresponsiveSince implements pressure.Config.UnresponsiveSince.
+func (a *Agent) unresponsiveSince(run string) time.Time {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if r := a.runners[run]; r != nil {
+		return r.unresponsiveSince
+	}
+	return time.Time{}
 }
 
 // describeFailure says how the check shows that something has broken, or returns "" if it doesn't show that.

@@ -26,6 +26,8 @@ func (a *Agent) measure(ctx context.Context) {
 			Measure:  a.cfg.Runtime.ResourcePressure,
 			Report:   a.reports.Add,
 			Boottime: a.cfg.Boottime,
+
+			UnresponsiveSince: a.unresponsiveSince,
 		})
 	})
 

@@ -63,6 +63,9 @@ type runner struct {
 	// healthLoadUntil is until when a health check may be what keeps the run's GPUs busy.
 	healthLoadUntil time.Time
 
+	// unresponsiveSince is when a service stopped answering. It's zero until that has lasted for maxSilence.
+	unresponsiveSince time.Time
+
 	// programErrorAt is when a GPU error caused by the run was last reported, on the boot clock, or 0 if none was.
 	programErrorAt time.Duration
 

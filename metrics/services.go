@@ -16,7 +16,7 @@ var (
 			"Leader only.", "status")
 	serviceDown = gauge("service_down",
 		"A service that refuses requests, with a constant value of 1. The reason is failed, crash_loop, "+
-			"node_unreachable, gpu_lost, queued or start_denied. Leader only.",
+			"node_unreachable, gpu_lost, unresponsive, queued or start_denied. Leader only.",
 		"workspace", "owner", "service", "reason")
 )
 

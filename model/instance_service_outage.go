@@ -24,6 +24,7 @@ const (
 	OutageCrashLoop   OutageReason = "crash_loop"       // it keeps crashing soon after it starts
 	OutageUnreachable OutageReason = "node_unreachable" // its run is on a node that doesn't respond
 	OutageGPULost     OutageReason = "gpu_lost"         // it's still running, but without one of its GPUs
+	OutageHung        OutageReason = "unresponsive"     // it's still running, but answers nothing
 	OutageQueued      OutageReason = "queued"           // it can't get resources any time soon
 	OutageDenied      OutageReason = "start_denied"     // a budget or limit keeps it from waking
 )

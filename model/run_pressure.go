@@ -10,12 +10,17 @@ const (
 	ReasonShmFull     = "shm_full"         // /dev/shm is full
 )
 
+// ReasonUnresponsive means that a running service has stopped answering. It counts as pressure, because the server may
+// only be overloaded.
+const ReasonUnresponsive = "unresponsive"
+
 // ReasonOOM means that the OOM killer killed the run's main process.
 const ReasonOOM = "oom_killed"
 
 // isPressure reports whether reason means that a running container is short of a resource.
 func isPressure(reason string) bool {
-	return slices.Contains([]string{ReasonChildOOM, ReasonStorageFull, ReasonShmFull, ReasonPidsLimit}, reason)
+	reasons := []string{ReasonChildOOM, ReasonStorageFull, ReasonShmFull, ReasonPidsLimit, ReasonUnresponsive}
+	return slices.Contains(reasons, reason)
 }
 
 // ResourcePressure returns the run's reason if it's running and short of a resource, and "" otherwise.

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -15,6 +16,10 @@ import (
 // A crash after the service was ready doesn't count, and only lengthens the backoff. Otherwise a caller could turn the
 // service off for everybody by repeating a request that crashes it.
 const maxFailedStarts = 3
+
+// failedStartDelays holds the minimum backoff after each number of failed starts in a row. It spreads the starts over
+// long enough to outlast the restart of something that the service needs, such as a database.
+var failedStartDelays = [maxFailedStarts]time.Duration{0, 20 * time.Second, 80 * time.Second}
 
 // sleepAfterCrash handles a service's failed run, and reports whether it did. It leaves the run to the caller if the
 // owner has chosen a restart policy that says what happens after a failure: never, on-failure or always.
@@ -32,7 +37,7 @@ func (t restarter) sleepAfterCrash(inst *model.Instance, ended *model.Run, polic
 	default:
 		_, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
 		asleep := *ended
-		asleep.WakeAfter = t.at.Add(delay)
+		asleep.WakeAfter = t.at.Add(max(delay, failedStartDelays[failedStarts]))
 		t.runs.put(&asleep)
 	}
 	return true

@@ -50,6 +50,12 @@ func (v View) ServiceOutage(inst *model.Instance, now time.Time) *model.Outage {
 			Text:   message.New("missing a GPU").Advise("To move it to a healthy one: `berth restart %s`", name),
 		}
 
+	case run.ResourcePressure() == model.ReasonUnresponsive:
+		return &model.Outage{
+			Reason: model.OutageHung,
+			Text:   message.New("not responding").Advise("If it's hung: `berth restart %s`", name),
+		}
+
 	case run.Restarts >= minCrashLoopRestarts && !ready && !isHeldUp(run):
 		return &model.Outage{
 			Reason: model.OutageCrashLoop,

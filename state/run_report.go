@@ -111,9 +111,11 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 	t.endAt(&updated, livedMS, phase, reason, message)
 }
 
-// addPressureEvent adds an event if a running container is low on a resource, or has just recovered.
+// addPressureEvent adds an event if a running container has just run low on a resource, or has recovered.
 func (t runRules) addPressureEvent(before, after *model.Run) {
 	switch {
+	case after.ResourcePressure() == before.ResourcePressure():
+		// Only the message has changed, such as its count of killed processes. That isn't worth another notification.
 	case after.ResourcePressure() != "":
 		t.addEventOf("run.pressure", after, after.Reason, after.Message)
 	case before.ResourcePressure() != "":

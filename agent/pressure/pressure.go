@@ -1,6 +1,6 @@
 // Package pressure reports resource pressure in running containers: memory, processes, disk space and /dev/shm. The
 // container survives these conditions, so the user would otherwise see only a process failing. The pressure is reported
-// as the run's reason and message.
+// as the run's reason and message. So is a service that has stopped answering.
 package pressure
 
 import (
@@ -33,6 +33,8 @@ type Config struct {
 	Measure  func(ctx context.Context, run string) (runtime.ResourcePressure, error)
 	Report   func(model.Report)
 	Boottime func() time.Duration
+	// UnresponsiveSince returns when a service stopped answering, or the zero time if the run has no such problem.
+	UnresponsiveSince func(run string) time.Time
 }
 
 // Watch measures the runs every Interval and reports changes, until ctx is done.
@@ -51,6 +53,8 @@ func Watch(ctx context.Context, cfg Config) {
 			if err != nil {
 				continue // another part of the agent reports an unavailable container runtime
 			}
+
+			s.unresponsiveSince = cfg.UnresponsiveSince(a.Run)
 			if report := s.update(a, measured, cfg.Boottime()); report != nil {
 				cfg.Report(model.Report{Runs: []model.RunReport{*report}})
 			}
@@ -66,6 +70,8 @@ type runState struct {
 	measured bool    // whether the run has been measured before
 	oomKills counter // processes killed for lack of memory
 	refusals counter // processes that couldn't be created because of the PID limit
+	// unresponsiveSince is the latest result of Config.UnresponsiveSince.
+	unresponsiveSince time.Time
 	// message is the latest report's message, or empty if there was no pressure.
 	message string
 	// pause is the minimum wait after the latest report, and nextReport is when it ends, on the boot clock.
@@ -137,6 +143,12 @@ func (s *runState) describe(
 	when := "earlier"
 	if s.measured {
 		when = "at " + words.ExactTime(time.Now())
+	}
+
+	if !s.unresponsiveSince.IsZero() {
+		add(model.ReasonUnresponsive, fmt.Sprintf(
+			"the server hasn't answered a health check or a request since %s. If it's hung: berth restart %s",
+			words.ExactTime(s.unresponsiveSince), a.Name))
 	}
 
 	if measured.Disk != runtime.DiskHasSpace {

@@ -226,6 +226,7 @@ var enums = map[string][]string{
 		"crash_loop",
 		"node_unreachable",
 		"gpu_lost",
+		"unresponsive",
 		"queued",
 		"start_denied",
 	},

@@ -369,8 +369,8 @@ groups:
           runbook: berth admin runbook service-down
           summary: "Service {{ $labels.owner }}/{{ $labels.service }} in workspace {{ $labels.slug }} is refusing requests"
           description: >-
-            It has failed, keeps crashing, has lost its node or GPU, or can't get the resources or budget to start.
-            Run `berth status` for the cause.
+            It has failed, keeps crashing, isn't responding, has lost its node or GPU, or can't get the resources or
+            budget to start. Run `berth status` for the cause.
 
       - alert: BerthRunsPendingLong
         expr: berth_runs_oldest_pending_timestamp_seconds > 0 and time() - berth_runs_oldest_pending_timestamp_seconds > 3600

@@ -119,7 +119,7 @@ var rules = map[string]rule{
 	"run.gpu_faulty":        ofInstance(withMessage("has a faulty GPU", model.NotifyProblem)),
 	"run.volume_replaced":   ofInstance(volumeReplaced),
 	"run.stop_requested":    ofInstance(runStopping),
-	"run.pressure":          ofInstance(withMessage("is under resource pressure", model.NotifyProblem)),
+	"run.pressure":          ofInstance(runUnderPressure),
 	"run.started_over":      ofInstance(withMessage("started training over", model.NotifyProblem)),
 	"instance.ends_soon":    ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
 	"instance.expires_soon": ofInstance(withMessage("will be deleted", model.NotifyEndsSoon)),
@@ -183,11 +183,12 @@ func HasRule(eventType string) bool { return rules[eventType] != nil }
 const repeatInterval = 6 * time.Hour
 
 // isRepetitive reports whether repeatInterval applies to e. It applies to events about waiting runs and array tasks,
-// and to training that starts over, which it does in each rank of a gang and at each restart.
+// to training that starts over, which it does in each rank of a gang and at each restart, and to a service that stops
+// answering, which some do during each long request.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
 	arrayTask := inst != nil && inst.Array != ""
-	return e.Type == "run.waiting" || e.Type == "run.started_over" || arrayTask
+	return e.Type == "run.waiting" || e.Type == "run.started_over" || e.Reason == model.ReasonUnresponsive || arrayTask
 }
 
 // dedupKey identifies a notification. Two notifications with the same key are duplicates.

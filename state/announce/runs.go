@@ -114,6 +114,14 @@ func describeTask(in entry, e *model.Event, task *model.Instance) *model.Notific
 	return nil
 }
 
+func runUnderPressure(in entry, e *model.Event, inst *model.Instance) *model.Notification {
+	title := "is under resource pressure"
+	if e.Reason == model.ReasonUnresponsive {
+		title = "isn't responding"
+	}
+	return withMessage(title, model.NotifyProblem)(in, e, inst)
+}
+
 func runIdle(in entry, e *model.Event, _ *model.Instance) *model.Notification {
 	if in.Run(e.Run).Rank > 0 { // a gang is announced once
 		return nil

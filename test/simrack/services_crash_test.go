@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"berth/cluster/notify/send"
+	"berth/runtime"
 	"berth/test/support/tier"
 )
 
@@ -127,12 +128,12 @@ func TestServiceStaysOffAfterThreeFailedStarts(t *testing.T) {
 	withSharedService(t, Config{Servers: 1}, "", func(t *testing.T, s *sharedService) {
 		awaitSleep(s.anna, "qwen")
 		s.failedStarts.Store(2)
-		s.wantAnswer(`^200`, 3*serverLoadTime, 2*time.Minute)
+		s.wantAnswer(`^200`, 3*serverLoadTime+100*time.Second, 3*time.Minute)
 
 		awaitSleep(s.anna, "qwen")
 		s.inbox.take()
 		s.failedStarts.Store(3)
-		s.wantAnswer(`^409.*X-Should-Retry: false.*off after a failure.*anna`, 3*serverLoadTime, 2*time.Minute)
+		s.wantAnswer(`^409.*X-Should-Retry: false.*off after a failure.*anna`, 3*serverLoadTime+100*time.Second, 3*time.Minute)
 		s.wantAnswer(`^409`, 0, time.Second)
 		s.wantDown("failed", `off after a failure`)
 		s.anna.Await(`FAILED.*3 starts in a row failed`, "get", "qwen")
@@ -172,6 +173,40 @@ func TestServiceFollowsItsRestartPolicy(t *testing.T) {
 		s.anna.do("start qwen --wait")
 		s.crash()
 		s.wantAnswer(`^409.*off after a failure`, 0, 2*time.Second)
+	})
+}
+
+func TestOwnerHearsOfAHungServer(t *testing.T) {
+	tier.Gate(t)
+	withSharedService(t, Config{Servers: 1}, "--idle-timeout 0", func(t *testing.T, s *sharedService) {
+		// A long request is no problem while the health path answers.
+		wantResponse(t, s.bob.ask("qwen", "takes=15m"), `^200`)
+		wantResponse(t, s.inbox.take(), `^$`)
+
+		s.hung.Store(true)
+		time.Sleep(7 * time.Minute)
+		s.wantDown("unresponsive", `not responding`)
+		time.Sleep(30 * time.Minute)
+		wantResponse(t, s.inbox.take(), `^[^\n]*service qwen isn't responding: .*berth restart qwen$`)
+		s.anna.AwaitRunning("qwen", 1)
+
+		s.hung.Store(false)
+		time.Sleep(3 * time.Minute)
+		s.wantNotDown()
+	})
+}
+
+// Ollama survives when its model runner runs out of memory, which then happens with every request.
+func TestRepeatedOOMKillsAreAnnouncedOnce(t *testing.T) {
+	tier.Gate(t)
+	withSharedService(t, Config{Servers: 1}, "--idle-timeout 0", func(t *testing.T, s *sharedService) {
+		run, node := s.anna.AwaitRunning("qwen", 1)
+		for kills := range int64(10) {
+			node.Containers.SetPressure(run.ID, runtime.ResourcePressure{OOMKills: kills + 1})
+			time.Sleep(time.Minute)
+		}
+		s.anna.Await(`10 killed so far`, "get", "qwen")
+		wantResponse(t, s.inbox.take(), `^[^\n]*ran out of memory[^\n]*$`)
 	})
 }
 

@@ -37,6 +37,8 @@ type modelServers struct {
 	seen sync.Map // by the query parameter id
 	// failedStarts is how many of the next starts fail while the server loads.
 	failedStarts atomic.Int32
+	// hung makes the servers leave new requests unanswered, including health checks.
+	hung atomic.Bool
 }
 
 func withModelServers(t *testing.T, c Config, test func(*testing.T, *modelServers)) {
@@ -70,6 +72,11 @@ func (m *modelServers) respond(ctx context.Context, conn net.Conn, crash func())
 	if err != nil {
 		return
 	}
+	if m.hung.Load() {
+		<-ctx.Done()
+		return
+	}
+
 	echo, _ := httputil.DumpRequest(r, true)
 	q := r.URL.Query()
 	if _, isRepeat := m.seen.LoadOrStore(q.Get("id"), true); isRepeat && q.Has("id") {
