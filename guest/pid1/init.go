@@ -270,6 +270,7 @@ func spawn(args []string) (pid, code int) {
 		path, err = exec.LookPath(args[0])
 	}
 	if err == nil {
+		prepareCommandPID()
 		pid, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}})
 	}
 	if err == nil {
