@@ -49,7 +49,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "move_failed moved move_started attached backup_failed created detached lost"},
 		{readByMembers, "volume", "purge_soon purge_waits purged purging retained returned transferred"},
-		{readByMembers, "instance", "restored rolled_back"},
+		{readByMembers, "instance", "owner_removed restored rolled_back"},
 		{readByMembers, "workspace", "archived backup_late created deleted updated"},
 		{readByManagers, "key", "created revoked rotated"},
 		{readByManagers, "run", "cost_refused"},

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -49,12 +50,12 @@ func (r ServiceRouter) ByModel(name string) (*model.Instance, error) {
 }
 
 // find returns the first service that has a name, whose reservation key is key. It fails if that would send requests
-// that were meant for the caller's own service to a colleague's.
+// that were meant for the caller's own service to a colleague's, or if the name was lost with a removed user.
 func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*model.Instance, error) {
 	services := r.Services()
 	at := slices.IndexFunc(services, hasName)
 	if at < 0 {
-		return nil, nil
+		return nil, r.checkOwnerOfName(key)
 	}
 
 	inst := services[at]
@@ -65,6 +66,20 @@ func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*mo
 				"`berth get %s`", model.ShellWord(model.OwnedRef(inst.Owner, inst.Name)))
 	}
 	return inst, nil
+}
+
+// checkOwnerOfName returns an error if a name that leads nowhere was last shared by a user who has been removed. The
+// caller may never have had access to that service, so the error names neither the service nor the user.
+func (r ServiceRouter) checkOwnerOfName(key string) error {
+	for _, reserved := range r.View.Workspace(r.Workspace).ReservedNames {
+		ownerRemoved := strings.HasPrefix(reserved.Owner, model.FormerUserPrefix)
+		if reserved.Key == key && reserved.Until.After(r.Now) && ownerRemoved {
+			return model.Errorf(model.CodeNotFound,
+				"this service is no longer shared: its owner was removed from the workspace").
+				Advise("Ask a workspace admin to transfer it to another member. For details: `berth events`")
+		}
+	}
+	return nil
 }
 
 // predatesRelease reports whether the caller may be a client that was set up for a private name that its user has since

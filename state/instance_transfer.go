@@ -85,10 +85,30 @@ func (c *TransferInstance) apply(t *entryTx) error {
 
 	t.result.Object = successor.ID
 	t.result.Notice = leftBehind
-	t.addEventOf("instance.transferred", successor, "", fmt.Sprintf(
-		"%s transferred instance %s from %s to %s. It's stopped and still has %s's software and files. To start it: berth start %s",
-		t.env.Principal, successor.Name, old.Owner, c.To, old.Owner, successor.Name))
+	text := fmt.Sprintf("%s transferred instance %s from %s to %s. "+
+		"It's stopped and still has %s's software and files. To start it: berth start %s",
+		t.env.Principal, successor.Name, old.Owner, c.To, old.Owner, successor.Name)
+
+	if mayHaveHadCallers(old) {
+		advice := fmt.Sprintf(
+			"Service %s is now private. To share it with the workspace: berth set %s --access web=members",
+			successor.Name, model.ShellWord(model.OwnedRef(c.To, successor.Name)))
+		text += ". " + advice
+		if leftBehind != "" {
+			t.result.Notice += ". "
+		}
+		t.result.Notice += advice
+	}
+
+	t.addEventOf("instance.transferred", successor, "", text)
 	return t.checkSpaceOfNewOwner(successor)
+}
+
+// mayHaveHadCallers reports whether inst is a service that others may rely on. Removing a user makes all of their
+// services private, so any of those may have been shared.
+func mayHaveHadCallers(inst *model.Instance) bool {
+	ownerRemoved := strings.HasPrefix(inst.Owner, model.FormerUserPrefix)
+	return inst.Spec.IsService() && (inst.IsShared() || ownerRemoved)
 }
 
 // replace deletes old and stores successor, the new owner's instance, which takes over the volumes.

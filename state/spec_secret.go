@@ -2,9 +2,12 @@ package state
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"maps"
+	"slices"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
 )
@@ -85,7 +88,43 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 
 	secrets.Delete(t, old)
 	t.addSecretEvent(old, "removed")
+	t.result.Notice = t.instances.describeMissingSecret(old)
 	return nil
+}
+
+// describeMissingSecret returns a notice that names the instances that can't start again now that a secret is
+// deleted, or "" if there are none. A stopped instance isn't listed, because whoever starts it sees the error.
+func (t instanceRules) describeMissingSecret(deleted *model.NamedSecret) string {
+	shared := deleted.Owner == ""
+	isDeleted := func(r model.SecretRef) bool { return r.Name == deleted.Name }
+
+	var names []string
+	for inst := range memdb.ScanMentioning(instances, t, []string{deleted.Name}, "workspace", deleted.Workspace) {
+		usesSecret := (shared || inst.Owner == deleted.Owner) && slices.ContainsFunc(inst.Spec.Secrets, isDeleted)
+		if !usesSecret || inst.IsPart() || !t.runsUnattended(inst) {
+			continue
+		}
+		if _, err := t.view().Secret(inst, deleted.Name); err == nil {
+			continue // the owner or the workspace has another secret with this name
+		}
+
+		name := inst.Name
+		if inst.Owner != t.env.Principal {
+			name = model.OwnedRef(inst.Owner, name)
+		}
+		names = append(names, name)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+
+	command := "berth secret set " + deleted.Name
+	if shared {
+		command += " --shared"
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("%s can't start again without %s: %s. To set it again: %s",
+		words.Count(len(names), "instance"), deleted.Name, listUpTo(maxNamedInNotice, names, len(names)), command)
 }
 
 // requireSecretOwner checks that the caller can change secrets in a workspace, and returns the owner to store them

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
@@ -182,6 +183,8 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 
 // removeFromInstances retires the user's instances in w, and closes other people's web apps that the user made public.
 func (r *removal) removeFromInstances(w *model.Workspace, user, why string) {
+	r.announceSharedServices(w, user, why)
+
 	// ScanMentioning is a faster Scan that can skip the rows that contain none of the given strings. Ask for public
 	// instances too, because a task of an array can have a public web app without mentioning who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
@@ -196,6 +199,39 @@ func (r *removal) removeFromInstances(w *model.Workspace, user, why string) {
 			r.closeWebApp(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
+}
+
+// announceSharedServices tells the caller and w's members which of the user's shared services are about to be stopped,
+// and how to keep them going. Call it before the services are retired, which makes them private.
+func (r *removal) announceSharedServices(w *model.Workspace, user, why string) {
+	var refs []string
+	for inst := range r.view().Services(w.ID) {
+		if inst.Owner != user || !inst.IsShared() || !r.instances.runsUnattended(inst) {
+			continue
+		}
+
+		ref := model.ShellWord(model.OwnedRef(model.FormerUserPrefix+user, inst.Name))
+		refs = append(refs, ref)
+		text := fmt.Sprintf("shared service %s was stopped because %s. "+
+			"A workspace admin can keep it going: berth transfer %s --to USER", inst.Name, why, ref)
+		r.addEventOf("instance.owner_removed", inst, "", text)
+	}
+	if len(refs) == 0 {
+		return
+	}
+
+	named := refs[:min(len(refs), maxNamedInNotice)]
+	note := fmt.Sprintf("Stopped %s that others may rely on. To hand over: berth transfer %s --to USER",
+		words.Count(len(refs), "shared service"), strings.Join(named, " "))
+	if len(named) < len(refs) {
+		note += ". For the rest: berth events"
+	}
+
+	// A removal from the cluster covers several workspaces.
+	if slug := (announceState{View: r.view()}).WorkspaceFlag(w.ID); slug != "" {
+		note = message.InWorkspace(note, slug)
+	}
+	r.notes = append(r.notes, note)
 }
 
 // endExternalRuns ends the user's external runs in w. They execute outside the cluster, and have no instance to stop.
@@ -359,18 +395,26 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 		return
 	}
 
-	unfinishedRun := run != nil && !run.Phase.IsTerminal()
-	unfinishedArray := retired.JobArray != nil && !retired.JobArray.HasEnded()
-	live := retired.NextRun != "" || retired.IsSleeping() || unfinishedRun || unfinishedArray
-
 	// Just store the instance if there's nothing to stop, or if it's a task or rank, which stops with its job.
-	if !live || retired.Desired != model.DesiredRunning || retired.IsPart() {
+	if !r.instances.runsUnattended(old) || retired.IsPart() {
 		r.instances.put(&retired)
 		return
 	}
 
 	r.instances.stop(&retired, reasonUserRemoved, why)
 	r.add("running or queued instance", retired.Name)
+}
+
+// runsUnattended reports whether an instance is running, or will start without anybody running berth start.
+func (t instanceRules) runsUnattended(inst *model.Instance) bool {
+	if inst.Desired != model.DesiredRunning {
+		return false
+	}
+
+	run := t.latestRun(inst)
+	unfinishedRun := run != nil && !run.Phase.IsTerminal()
+	unfinishedArray := inst.JobArray != nil && !inst.JobArray.HasEnded()
+	return inst.NextRun != "" || inst.IsSleeping() || unfinishedRun || unfinishedArray
 }
 
 // keepVolume keeps a removed user's volume so that an admin can transfer it to someone else. If the volume is detached,

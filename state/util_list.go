@@ -31,16 +31,22 @@ func valuesOf[T any](rows iter.Seq[*T]) []T {
 
 const shortListLength = 3
 
+// maxNamedInNotice limits a list whose reader has to act on every name. A notice is sent in an HTTP header.
+const maxNamedInNotice = 20
+
 // shortList joins the first three names and counts the rest, as in "a, b, c and 2 more".
 func shortList(names []string) string { return shortListOf(names, len(names)) }
 
 // shortListOf is like shortList, but takes the length of the full list as total. That way, names only needs to hold the
 // first three.
-func shortListOf(names []string, total int) string {
-	if total <= shortListLength {
+func shortListOf(names []string, total int) string { return listUpTo(shortListLength, names, total) }
+
+// listUpTo joins at most limit names, and counts the rest of a list whose full length is total.
+func listUpTo(limit int, names []string, total int) string {
+	if total <= limit {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shortListLength], ", "), total-shortListLength)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), total-limit)
 }
 
 // idQueue is a FIFO queue that holds each ID at most once. The zero value is an empty queue.

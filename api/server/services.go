@@ -49,9 +49,17 @@ func (a *API) withServicePaths(next http.Handler) http.Handler {
 // openAIPath matches the paths that an OpenAI or Anthropic client requests if its base URL lacks model.ModelsPath.
 var openAIPath = regexp.MustCompile(`^(/v1)?/(chat/completions|completions|embeddings|messages|responses)$|^/v1/models$`)
 
+// absolutePathHint is for a client that followed an absolute path from a service, and so lost the service's prefix.
+const absolutePathHint = "If an app at " + model.ServicesPath + "/NAME sent you here, " +
+	"use the service's own hostname, or set the app's root path to " + model.ServicesPath + "/NAME"
+
 func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
-	err := model.Errorf(model.CodeNotFound, "models aren't served at this path").
-		Advise("Use a base URL that ends in %s/v1", model.ModelsPath)
+	advice := "Use a base URL that ends in " + model.ModelsPath + "/v1"
+	if r.URL.Path == "/messages" { // MCP's legacy SSE transport uses this path too
+		advice += ". " + absolutePathHint
+	}
+
+	err := model.Errorf(model.CodeNotFound, "models aren't served at this path").Advise("%s", advice)
 	api.WriteError(w, r, err)
 }
 

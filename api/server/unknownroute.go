@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"net/http"
+	"strings"
 
 	"berth/api"
 	"berth/model"
@@ -17,6 +18,8 @@ func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Requ
 	if probe.status != http.StatusMethodNotAllowed {
 		if d := api.RequestOf(r.Context()).Dialect; d != nil {
 			unknownPath = cmp.Or(d.UnknownPath, "path not found. For all paths, see GET "+d.DocumentPath())
+		} else if !strings.HasPrefix(r.URL.Path, api.BasePath) {
+			unknownPath += ". " + absolutePathHint
 		}
 		return api.NewProblem(http.StatusNotFound, model.CodeNotFound, r.URL.Path+": "+unknownPath, nil)
 	}

@@ -137,6 +137,7 @@ var rules = map[string]rule{
 
 	"instance.inputs_stale":    ofInstance(withMessage("has stale inputs", model.NotifyProblem)),
 	"instance.image_withdrawn": ofInstance(withMessage("needs a different image", model.NotifyProblem)),
+	"instance.owner_removed":   ownerRemoved,
 
 	"instance.transferred": ofInstance(withMessage("was transferred to you", model.NotifyTransferred)),
 	"volume.transferred":   ofVolume("was transferred to you", model.NotifyTransferred),
@@ -320,6 +321,17 @@ func memberRemoved(in entry, e *model.Event) *model.Notification {
 		User:  e.Object,
 		Title: "your jobs and instances were stopped",
 		Text:  e.Message + ". The workspace's admins can still get the files.",
+	}
+}
+
+// ownerRemoved tells a workspace's members that a shared service was stopped because its owner was removed. They
+// include its callers, and the admins who can transfer it.
+func ownerRemoved(_ entry, e *model.Event) *model.Notification {
+	return &model.Notification{
+		Kinds:        []model.NotificationKind{model.NotifyProblem},
+		IsForMembers: true,
+		Title:        "shared service " + e.InstanceName + " was stopped",
+		Text:         e.Message,
 	}
 }
 

@@ -37,9 +37,10 @@ A future user with the same name inherits nothing.`,
 		Example: `  berth admin user rm anna
   berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			question := "Remove %s, stop their runs and revoke the keys they issued to others (use --keep-issued to keep the keys)?"
+			question := "Remove %s, stop their runs and shared services, and revoke the keys they issued to others " +
+				"(use --keep-issued to keep the keys)?"
 			if keepIssued {
-				question = "Remove %s and stop their runs?"
+				question = "Remove %s and stop their runs and shared services?"
 			}
 			if err := a.ConfirmOnTerminal(question, strings.Join(args, ", ")); err != nil {
 				return err
