@@ -160,7 +160,8 @@ func TestHealthErrorsWithBreaksProveNothing(t *testing.T) {
 func TestHealthTimeoutsProveNothing(t *testing.T) {
 	withHealthServer(t, 200, asService, func(t *testing.T, s *healthServer) {
 		s.status.Store(noAnswer)
-		s.wantRunningAfter(t, time.Hour)
+		s.wantRunningAfter(t, maxSilence-time.Minute)
+		s.wantAfter(t, time.Hour, model.PhaseRunning, model.ReasonUnresponsive, "berth restart")
 	})
 }
 
@@ -219,7 +220,7 @@ func TestHealthAfterALocalRestart(t *testing.T) {
 		s.Exit("run-1", 1)
 		advance(time.Minute)
 		s.cluster.configure(func() { s.cluster.deaf = false })
-		s.wantRunningAfter(t, 10*time.Minute)
+		s.wantAfter(t, 10*time.Minute, model.PhaseRunning, model.ReasonUnresponsive, "")
 
 		s.status.Store(503)
 		s.listen()
