@@ -133,7 +133,7 @@ var endingExceptions = []exception{
 var reasonsWithoutRow = map[string]string{
 	"not an ending": `container_left copying_inputs copying_upload crash_loop deleting_files dependency_failed device_busy expired gang_connected gpu_faulty
 		gpu_starting gpu_unavailable in_use killed max_parallel memory_in_use port_moved pulling_image reclaim_refused restart_backoff restarting running
-		runtime_insecure runtime_unavailable shm_full sleeping starting term_failed volume_incoming`,
+		runtime_insecure runtime_unavailable shm_full sleeping starting term_failed unresponsive volume_incoming`,
 	"accompanies another row's reason":                      "gang_job_ended jobs_failed lifetime stopped",
 	"only possible in instances":                            "start_timeout unhealthy",
 	"corrects the records after a cluster restore":          "adopted restored",
