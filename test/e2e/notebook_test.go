@@ -230,8 +230,8 @@ func newNotebook(t *testing.T, b *browser.Browser) {
 		// follow a new tab.
 		browser.Script(`window.open = () => window`), browser.Click("#kernel-python3 a"))
 	browse(t, b, "an idle kernel", browser.WaitFor(`location.pathname.endsWith('/Untitled.ipynb')`),
-		browser.See(".kernel_idle_icon"), browser.See(".cell.selected .CodeMirror"))
-	browse(t, b, "a cell is run", browser.Script(`document.querySelector('.cell.selected .CodeMirror').CodeMirror.focus()`), browser.Type("print(6*7)"),
+		browser.See(".kernel_idle_icon"), browser.See(".cell .CodeMirror"))
+	browse(t, b, "a cell is run", browser.Click(".cell .CodeMirror"), browser.Type("print(6*7)"),
 		chromedp.KeyEvent("\r", chromedp.KeyModifiers(chromedp.ModifierShift)),
 		browser.WaitFor(`document.querySelector('.output_area .output_stdout pre')?.innerText.trim() === '42'`))
 	browse(t, b, "saved", browser.Type(kb.Escape), browser.Type("s"),

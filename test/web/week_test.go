@@ -90,7 +90,7 @@ func (p *page) inJupyter(code string) {
 	p.t.Helper()
 	p.do("open Jupyter", browser.SeeText("Open notebook"), browser.Script(`location = document.querySelector(".head a.primary").href`),
 		browser.Click("#new-dropdown-button"), browser.See("#kernel-python3 a"), browser.Script(`window.open = () => window`), browser.Click("#kernel-python3 a"),
-		browser.WaitFor(`location.pathname.endsWith(".ipynb")`), browser.See(".kernel_idle_icon"), browser.See(".cell.selected .CodeMirror"))
+		browser.WaitFor(`location.pathname.endsWith(".ipynb")`), browser.See(".kernel_idle_icon"), browser.See(".cell .CodeMirror"))
 	p.do("run a cell", browser.Script(fmt.Sprintf(`Jupyter.notebook.get_cell(0).set_text(%q); Jupyter.notebook.execute_all_cells()`, code+"\nprint(6 * 7)")),
 		browser.WaitFor(`document.querySelector(".output_stdout pre")?.innerText.trim() === "42"`),
 		browser.Script(`window.onbeforeunload = null`), browser.Open(p.address("instances/nb")))
