@@ -12,7 +12,10 @@ import (
 
 // isBerthCookie reports whether a cookie belongs to berth.
 func isBerthCookie(cookie string) bool {
-	name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
+	// A browser sends the nameless cookie "=berth_session=x" back as "berth_session=x".
+	cookie = strings.TrimLeft(cookie, "= \t")
+
+	name, _, _ := strings.Cut(cookie, "=")
 	name = strings.TrimPrefix(strings.ToLower(name), "__host-")
 	return strings.HasPrefix(name, "berth_")
 }
@@ -27,6 +30,12 @@ func removeCredentials(h http.Header) {
 	h.Del("Cookie")
 	if len(others) > 0 {
 		h.Set("Cookie", strings.TrimSpace(strings.Join(others, ";")))
+	}
+
+	// Basic authentication encodes the key, so the search below wouldn't find it.
+	user, password, _ := (&http.Request{Header: h}).BasicAuth()
+	if isAPIKey(user) || isAPIKey(password) {
+		h.Del("Authorization")
 	}
 
 	// A request can carry more than one key, so repeat until none is left.
