@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"net"
 	"net/netip"
@@ -30,7 +31,8 @@ func (e *checker) checkPorts(context.Context) {
 	}
 
 	if port, owner := e.findOtherListener(settings.TLSListen); owner != "" && e.readJoinState().Role != "worker" {
-		if e.readJoinState().Address != "" {
+		hasOtherNodes := e.readJoinState().Address != ""
+		if hasOtherNodes {
 			e.fail("cluster-port", "stop "+owner+", because the other nodes expect berthd on that port",
 				"%s is using port %d, so berthd can't start", owner, port)
 			return
@@ -41,9 +43,47 @@ func (e *checker) checkPorts(context.Context) {
 
 // A listener is a TCP socket in the LISTEN state.
 type listener struct {
-	address netip.Addr // invalid for IPv6
+	address netip.Addr
 	port    int
 	inode   string
+}
+
+// blocks reports whether the listener keeps berthd from using the same port on host, which is the part of a listen
+// address before the port.
+func (l listener) blocks(host string) bool {
+	switch host {
+	case "":
+		host = "::"
+	case "localhost":
+		host = "127.0.0.1"
+	}
+
+	wanted, err := netip.ParseAddr(host)
+	switch {
+	case err != nil: // a hostname, which only a wildcard is sure to cover
+		return l.address.IsUnspecified()
+	case wanted.IsUnspecified(), l.address == netip.IPv6Unspecified(): // both cover IPv4 and IPv6
+		return true
+	case l.address == netip.IPv4Unspecified():
+		return wanted.Is4()
+	default:
+		return l.address == wanted
+	}
+}
+
+// parseSocketAddress parses an IP address from /proc/net/tcp or /proc/net/tcp6. It's written in hex, as 32-bit words
+// in the machine's byte order, which is little endian on all supported machines. Anything else gives the zero Addr.
+func parseSocketAddress(text string) netip.Addr {
+	octets, err := hex.DecodeString(text)
+	if err != nil {
+		return netip.Addr{}
+	}
+	for word := range slices.Chunk(octets, 4) {
+		slices.Reverse(word)
+	}
+
+	address, _ := netip.AddrFromSlice(octets)
+	return address.Unmap()
 }
 
 func (e *checker) listListeners() (listeners []listener) {
@@ -56,10 +96,7 @@ func (e *checker) listListeners() (listeners []listener) {
 
 		address, portText, _ := strings.Cut(fields[1], ":")
 		port, _ := strconv.ParseUint(portText, 16, 16) // always a number
-		if strings.Trim(address, "0") == "" {
-			address = "00000000" // IPv6's wildcard covers IPv4 too
-		}
-		listeners = append(listeners, listener{routePrefix(address, "0").Addr(), int(port), fields[9]})
+		listeners = append(listeners, listener{parseSocketAddress(address), int(port), fields[9]})
 	}
 	return listeners
 }
@@ -71,8 +108,7 @@ func (e *checker) findOtherListener(listen string) (port int, owner string) {
 	port, _ = strconv.Atoi(portText)
 
 	for _, l := range e.listListeners() {
-		overlaps := host == "" || l.address.IsUnspecified() || l.address.String() == host
-		if l.port != port || !overlaps {
+		if l.port != port || !l.blocks(host) {
 			continue
 		}
 
