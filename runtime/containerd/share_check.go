@@ -21,10 +21,10 @@ import (
 // container's user acts as the directory's owner (cloneShare). The "socket filter" keeps containers away from other
 // processes' Unix sockets, but not every kernel supports it.
 
-// errOwnedByRoot is the error for a writable share that belongs to root.
+// errOwnedByRoot is the error for a writable share whose owner or group is root.
 var errOwnedByRoot error = message.Errorf(
-	"directory is owned by root, and containers can't write as the host's root user",
-).Advise("Change its owner to an unprivileged user (chown USER:GROUP)")
+	"directory is owned by root or root's group, and containers can't write as either",
+).Advise("Give it an unprivileged owner and group (chown USER:GROUP)")
 
 // CheckShare implements runtime.Sharer. It returns an error if containers can't use the directory safely.
 func (r *Runtime) CheckShare(path string, readOnly bool, private ...string) (info runtime.ShareInfo, err error) {
