@@ -62,8 +62,10 @@ func runBench(ctx context.Context, measure func(*bench)) (err error) {
 
 func (b *bench) cleanup(f func(context.Context) error) { b.cleanups = append(b.cleanups, f) }
 
-func (b *bench) record(id goalID, berth, baseline samples, others ...peer) {
-	b.results = append(b.results, result{id, berth, baseline, others})
+// record saves the samples of a row, which rows.go must list.
+func (b *bench) record(row string, berth, baseline samples, others ...peer) {
+	must(rowIndex(row))
+	b.results = append(b.results, result{Row: row, Berth: berth, Baseline: baseline, Others: others})
 }
 
 // sampler does the work once and returns its measurement. It's nil for a peer that couldn't be installed.

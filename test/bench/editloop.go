@@ -37,14 +37,14 @@ func measureEditLoop(b *bench) {
 	b.interleave(1, withBerth, withRsync) // the first runs send everything
 	syscall.Sync()
 	times := b.interleave(11, withBerth, withRsync)
-	b.record(goalRerun, times[0], times[1])
+	b.record("rerun", times[0], times[1])
 
 	var gaps, plain samples
 	for range sized(3, 1) {
 		gaps = append(gaps, measureGaps(n, edit())...)
 		plain = append(plain, b.interleave(5, n.timeCtrRun)[0]...)
 	}
-	b.record(goalIdleGPU, gaps, plain)
+	b.record("idle-gpu", gaps, plain)
 }
 
 // measureGaps returns the times from the end of each task's command to the start of the next one's.

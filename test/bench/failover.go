@@ -31,7 +31,7 @@ func measureFailover(b *bench) {
 		check(rack.WaitVoters(b.ctx, len(nodes)))
 		return took
 	}, nomad)
-	b.record(goalFailover, times[0], times[1])
+	b.record("failover", times[0], times[1])
 }
 
 func nomadFailover(b *bench, nodes []node) sampler {

@@ -22,7 +22,7 @@ func measureGang(b *bench) {
 	archive := must(filepath.Abs(must(torch.Archive(b.ctx, "build"))))
 	rack, nodes := b.startCluster(2, 1)
 	nodes[0].run("image import --nodes all", archive)
-	nodes[0].run("run -d train --gang 2 --gpus 1 --storage 1GiB --image " + torch.Name + " -- sleep infinity")
+	nodes[0].run("run -d train --gang 2 --gpus 1 --image " + torch.Name + " -- sleep infinity")
 	var machines [2]*hosts.Host
 	var pids [2]int
 	for rank := range pids {
@@ -44,5 +44,5 @@ func measureGang(b *bench) {
 	inRanks, onHosts := start(runtime.RankAddress(0).String(), "--net"), start(machines[0].Address())
 	syscall.Sync() // the image was just written
 	times := b.interleave(75, inRanks, onHosts)
-	b.record(goalAllReduce, times[0], times[1])
+	b.record("all-reduce", times[0], times[1])
 }

@@ -45,7 +45,7 @@ func measureHistory(b *bench) {
 	} {
 		expect("the nodes kept "+pattern, len(must(filepath.Glob(pattern))) > perJob*oldJobs, true)
 	}
-	b.record(goalOldNode, samples{old}, samples{fresh})
+	b.record("history", samples{old}, samples{fresh})
 }
 
 func (n node) runBackedUpJob(name string) {

@@ -35,18 +35,18 @@ func measureInstance(b *bench) {
 		func() float64 {
 			return b.timeOutput(n.ctr("-n "+n.namespace()+" task exec --exec-id bench "+container+" echo hello"), "hello")
 		})
-	b.record(goalExec, times[0], times[1])
+	b.record("exec", times[0], times[1])
 
 	stop := func() { n.run("stop box --wait"); n.awaitRelease() }
 	stop()
-	plain := newPlainInstance(n)
+	plain := newPlainInstance(n, must(n.Client().Instances.Get(b.ctx, "box")).Resources.StorageMiB)
 	times = b.interleave(25, func() float64 {
 		took := timeOf(func() { n.run("start box --wait") })
 		expect("running containers", len(n.Containers()), 1)
 		stop()
 		return took
 	}, func() float64 { started, _ := plain.cycle(); return started })
-	b.record(goalStart, times[0], times[1])
+	b.record("start", times[0], times[1])
 
 	n.run(fmt.Sprint("up service --models bench --preemptible --priority -10 --serve ", containerPort, jobFlags, "-- stamp serve"))
 	key := must(n.Client().CreateKey(b.ctx, model.CreateKeyRequest{ServicesOnly: true})).Secret
@@ -59,7 +59,7 @@ func measureInstance(b *bench) {
 		b.settle()
 		return timeOf(func() { check(b.callServer("http://"+address+model.ModelsPath, key, time.Now())) })
 	}, func() float64 { _, answered := plain.cycle(); return answered })
-	b.record(goalWake, times[0], times[1])
+	b.record("wake", times[0], times[1])
 }
 
 // callServer sends a chat request, and verifies that the answer comes from a newly started process.
@@ -84,11 +84,12 @@ type plainInstance struct {
 	node
 	networks *network.Networks
 	volumes  *volume.Volumes
+	sizeMiB  int64
 }
 
-func newPlainInstance(n node) plainInstance {
+func newPlainInstance(n node, sizeMiB int64) plainInstance {
 	n.prepareCtr()
-	p := plainInstance{node: n, volumes: must(volume.New(volume.Config{Dir: n.b.dir + "/volumes"}))}
+	p := plainInstance{node: n, sizeMiB: sizeMiB, volumes: must(volume.New(volume.Config{Dir: n.b.dir + "/volumes"}))}
 	p.networks = must(network.New(network.Config{Dir: n.b.dir + "/network", RunDir: n.b.dir + "/run",
 		Bridge: "berthbench", Subnet: "10.212.1.0/24", Log: slog.New(slog.DiscardHandler)}))
 	n.b.cleanup(func(ctx context.Context) error {
@@ -104,7 +105,7 @@ func (p plainInstance) cycle() (started, answered float64) {
 	var dir string
 	var mounting errgroup.Group
 	mounting.Go(func() (err error) {
-		dir, err = p.volumes.Mount(b.ctx, runtime.VolumeSpec{ID: "plain", SizeMiB: 1024})
+		dir, err = p.volumes.Mount(b.ctx, runtime.VolumeSpec{ID: "plain", SizeMiB: p.sizeMiB})
 		return err
 	})
 	attachment, err := p.networks.Attach(b.ctx, runtime.NetworkSpec{ID: "plain", Hostname: "plain",

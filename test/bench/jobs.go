@@ -10,7 +10,7 @@ import (
 
 const (
 	sweepGPUs = 8
-	jobFlags  = " --image " + imageName + " --gpus 1 --storage 1GiB "
+	jobFlags  = " --image " + imageName + " --gpus 1 "
 )
 
 var sweepJobs = sized(200, sweepGPUs)
@@ -26,7 +26,7 @@ func measureRun(b *bench) {
 		defer n.awaitRelease()
 		return b.timeOutput(n.berth("run"+jobFlags+"-- echo hello"), "hello")
 	}, n.timeCtrRun, srun)
-	b.record(goalRun, times[0], times[1], peer{"Slurm", times[2]})
+	b.record("run", times[0], times[1], peer{"Slurm", times[2]})
 }
 
 // measureSweep runs the same array on berth, Nomad and Slurm, and downloads berth's results. Each job writes its index
@@ -45,7 +45,7 @@ func measureSweep(b *bench) {
 		})
 	}, nomadSweep(n))
 	slurm := b.interleave(1, slurmSweep(n))[0]
-	b.record(goalSweep, times[0], times[1], peer{"Slurm", slurm}, peer{"ideal", samples{float64(sweepJobs) / sweepGPUs}})
+	b.record("sweep", times[0], times[1], peer{"Slurm", slurm}, peer{"ideal", samples{float64(sweepJobs) / sweepGPUs}})
 
 	var downloads, plain samples
 	for _, name := range arrays { // once each, so that no download profits from an earlier one
@@ -56,7 +56,7 @@ func measureSweep(b *bench) {
 			expect("downloaded result", readFile(filepath.Join(dir, strconv.Itoa(i), "index")), fmt.Sprintln(i))
 		}
 	}
-	b.record(goalResults, downloads, plain)
+	b.record("results", downloads, plain)
 }
 
 // timePeerSweep stops the clock at the last job's file, before the peer has noticed that the job finished.
@@ -81,7 +81,7 @@ func countContainers(b *bench) {
 	expect("downloaded result", readFile(filepath.Join(b.dir, "results", "output")), "hello")
 	count := onServer() + onWorker()
 	expect("containerd reported the job's container", count > 0, true)
-	b.record(goalContainers, samples{float64(count)}, samples{1})
+	b.record("containers", samples{float64(count)}, samples{1})
 }
 
 // watchContainers returns a function that counts the containers created since, in all of containerd's namespaces.

@@ -65,7 +65,7 @@ func measureLists(b *bench) {
 	for i, name := range []string{"berth ps", "berth queue", "home page", "job list"} {
 		fmt.Fprintf(os.Stderr, "bench: %s: %s\n", name, seconds.format(times[i]))
 	}
-	b.record(goalLists, slices.MaxFunc(times, func(a, b samples) int { return cmp.Compare(a.median(), b.median()) }), samples{feelsInstant})
+	b.record("lists", slices.MaxFunc(times, func(a, b samples) int { return cmp.Compare(a.median(), b.median()) }), samples{feelsInstant})
 }
 
 // submitJobs spreads jobs over all users. Like real jobs, they leave a volume behind.

@@ -1,5 +1,5 @@
 // Command bench measures what users wait for, next to a peer or a physical limit on the same machine. Its arguments
-// are the steps to run (default: all). See DESIGN.md.
+// are the steps to run (default: all that aren't optional). See DESIGN.md.
 //
 // It requires root and the binaries from "make build". It fails if a step couldn't measure, never on a slow result.
 package main
@@ -11,8 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 )
@@ -24,6 +22,7 @@ const (
 
 var isTiny = os.Getenv(tinyEnv) != ""
 
+// sized chooses between the real size of something and the one for tinyEnv.
 func sized[T any](full, tiny T) T {
 	if isTiny {
 		return tiny
@@ -41,42 +40,62 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, names []string) (failures error) {
-	all := stepNames()
-	if i := slices.Index(all, os.Getenv(stepEnv)); i >= 0 {
-		return steps[i].runAndSave(ctx)
-	}
-	if len(names) == 0 {
-		names = all
-	}
-	for _, name := range names {
-		if !slices.Contains(all, name) {
-			return fmt.Errorf("unknown step %q (steps: %s)", name, strings.Join(all, " "))
+func run(ctx context.Context, names []string) error {
+	dir := sized(resultsDir, "build/bench-tiny")
+	if name := os.Getenv(stepEnv); name != "" {
+		s, err := findStep(name)
+		if err != nil {
+			return err
 		}
-		_ = os.Remove(reportFile(name)) // a failed step must not show an earlier result
+		return s.runAndSave(ctx, dir)
 	}
-	for _, name := range names {
+
+	selected, err := selectSteps(names)
+	if err != nil {
+		return err
+	}
+
+	var finished []string
+	var failures error
+	for _, s := range selected {
 		began := time.Now()
-		if err := runInOwnProcess(ctx, name); err != nil {
-			failures = errors.Join(failures, fmt.Errorf("step %s failed: %w", name, err))
-		}
+		err := runInOwnProcess(ctx, s.name)
 		if ctx.Err() != nil {
 			return errors.New("interrupted")
 		}
-		fmt.Fprintf(os.Stderr, "bench: %s took %.0fs\n", name, time.Since(began).Seconds())
+		if err != nil {
+			failures = errors.Join(failures, fmt.Errorf("step %s failed: %w", s.name, err))
+			continue
+		}
+		fmt.Fprintf(os.Stderr, "bench: %s took %.0fs\n", s.name, time.Since(began).Seconds())
+		finished = append(finished, s.name)
 	}
-	measured, _ := loadReports(names)
-	fmt.Print(formatTable(measured.Results))
-	if whole, complete := loadReports(all); complete && !isTiny {
-		return errors.Join(failures, writePage(whole))
-	}
-	return failures
+	return errors.Join(failures, publish(dir, finished))
 }
 
 // runInOwnProcess keeps a step's garbage and crashes away from the other steps.
 func runInOwnProcess(ctx context.Context, step string) error {
 	cmd := exec.CommandContext(ctx, "/proc/self/exe")
-	cmd.Env, cmd.Stderr = append(os.Environ(), stepEnv+"="+step), os.Stderr
+	cmd.Env = append(os.Environ(), stepEnv+"="+step)
+	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that it cleans up
 	return cmd.Run()
+}
+
+// publish prints the results of the finished steps, and updates the page with the latest results of all steps.
+func publish(dir string, finished []string) error {
+	measured, err := loadMeasurements(dir, finished)
+	if err != nil {
+		return err
+	}
+	fmt.Print(formatResults(measured))
+	if isTiny {
+		return nil
+	}
+
+	all, err := loadMeasurements(dir, stepNames())
+	if err != nil {
+		return err
+	}
+	return writePage(all)
 }

@@ -21,7 +21,8 @@ func measureMove(b *bench) {
 	server.run("admin cluster set --backup-interval off")
 	server.run("admin node cordon", server.Name)
 	server.run("admin node cordon", target.Name)
-	server.run(fmt.Sprintf("up nb --image %s --gpus 1 --storage %dMiB -- stamp serve", imageName, volumeMiB*9/8+256))
+	// The volume is barely larger than its files, because rsync would spend its time reading the holes of a larger one.
+	server.run(fmt.Sprintf("up nb %s --storage %dMiB -- stamp serve", jobFlags, volumeMiB*9/8+256))
 	server.run("admin node uncordon", target.Name)
 	checksums := fillVolume(mountedVolume(source))
 	server.run("stop nb --wait")
@@ -50,7 +51,7 @@ func measureMove(b *bench) {
 	for name, want := range checksums {
 		expect("checksum of "+name, crc32.ChecksumIEEE(must(os.ReadFile(filepath.Join(dir, name)))), want)
 	}
-	b.record(goalMove, times[0], times[1])
+	b.record("move", times[0], times[1])
 }
 
 func mountedVolume(n node) string {

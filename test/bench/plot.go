@@ -7,6 +7,7 @@ import (
 	"strings"
 )
 
+// theme holds a plot's colors.
 type theme struct{ background, text, muted, line, berth, peer string }
 
 var (
@@ -14,54 +15,85 @@ var (
 	darkTheme  = theme{"#0d1117", "#e6edf3", "#9aa4af", "#262c36", "#4493f8", "#59636e"}
 )
 
-// plottedGoals are the everyday waits.
-var plottedGoals = []goalID{goalRun, goalRerun, goalIdleGPU, goalSweep, goalResults, goalStart, goalExec, goalPull, goalMove, goalFailover, goalWake}
-
 // Sizes in pixels.
 const (
 	plotWidth  = 840
 	plotMargin = 12
+	plotRight  = plotWidth - plotMargin
 	barLeft    = 380
 	longestBar = 310
 	barPitch   = 16
+	textAscent = 11
+	aboveGroup = 9
+	belowGroup = 5
+	beforeBar  = 8
+	afterBar   = 6
 )
 
-// drawPlot draws a group of bars for each wait. Times range from milliseconds to a minute, so each group has its own scale.
-func drawPlot(results []result, t theme) string {
-	var svg strings.Builder
-	text := func(x, y int, anchor, color, content string) {
-		fmt.Fprintf(&svg, `<text x="%d" y="%d" text-anchor="%s" fill="%s">%s</text>`+"\n",
-			x, y+11, anchor, color, html.EscapeString(strings.ReplaceAll(content, "`", "")))
+const plotFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" ` +
+	`font-family="system-ui, sans-serif" font-size="13">
+<rect width="100%%" height="100%%" fill="%s"/>
+%s</svg>
+`
+
+// plot is an SVG image that grows downward.
+type plot struct {
+	theme theme
+	body  strings.Builder
+	y     int // the top of the next line
+}
+
+// drawPlot returns an SVG image with a group of bars for each plotted row.
+func drawPlot(all []measurement, t theme) string {
+	p := &plot{theme: t, y: plotMargin}
+	p.drawText(plotMargin, "start", t.muted, "What you wait for")
+	p.drawText(barLeft, "start", t.muted, "Shorter is better. Each group has its own scale.")
+	p.drawText(plotRight, "end", t.muted, "Ratio")
+	p.y += 2 * plotMargin
+
+	for _, m := range all {
+		if m.plotted {
+			p.drawGroup(m)
+		}
 	}
-	text(plotMargin, plotMargin, "start", t.muted, "What you wait for")
-	text(barLeft, plotMargin, "start", t.muted, "Shorter is better. Each group has its own scale.")
-	text(plotWidth-plotMargin, plotMargin, "end", t.muted, "Ratio")
-	y := 3 * plotMargin
-	for _, r := range results {
-		if !slices.Contains(plottedGoals, r.Goal) {
-			continue
-		}
-		fmt.Fprintf(&svg, `<path d="M%d %d.5 H%d" stroke="%s"/>`+"\n", plotMargin, y, plotWidth-plotMargin, t.line)
-		y += 9
-		text(plotMargin, y, "start", t.text, goals[r.Goal].what)
-		if len(r.Baseline) > 0 {
-			text(plotWidth-plotMargin, y, "end", t.text, fmt.Sprintf("%.2f×", r.ratio()))
-		}
-		bars := slices.DeleteFunc(append([]peer{{"berth", r.Berth}}, r.peers()...), func(p peer) bool { return len(p.Samples) == 0 })
-		longest := 0.0
-		for _, bar := range bars {
-			longest = max(longest, bar.Samples.median())
-		}
-		fill, color := t.berth, t.text
-		for _, bar := range bars {
-			width := max(1, int(longestBar*bar.Samples.median()/longest))
-			text(barLeft-8, y, "end", color, bar.Name)
-			fmt.Fprintf(&svg, `<rect x="%d" y="%d" width="%d" height="12" rx="2" fill="%s"/>`+"\n", barLeft, y, width, fill)
-			text(barLeft+width+6, y, "start", color, seconds.format(bar.Samples))
-			fill, color, y = t.peer, t.muted, y+barPitch
-		}
-		y += 5
+	return fmt.Sprintf(plotFrame, plotWidth, p.y, t.background, &p.body)
+}
+
+// drawGroup draws a row's title, ratio and bars. Times range from milliseconds to a minute, so each group has its own
+// scale.
+func (p *plot) drawGroup(m measurement) {
+	fmt.Fprintf(&p.body, `<path d="M%d %d.5 H%d" stroke="%s"/>`+"\n", plotMargin, p.y, plotRight, p.theme.line)
+	p.y += aboveGroup
+
+	p.drawText(plotMargin, "start", p.theme.text, m.what)
+	if ratio, ok := m.ratio(); ok {
+		p.drawText(plotRight, "end", p.theme.text, fmt.Sprintf("%.2f×", ratio))
 	}
-	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="system-ui, sans-serif" font-size="13">`+
-		"\n"+`<rect width="100%%" height="100%%" fill="%s"/>`+"\n%s</svg>\n", plotWidth, y, t.background, &svg)
+
+	peers := slices.DeleteFunc(slices.Clone(m.peers()), func(other peer) bool { return len(other.Samples) == 0 })
+	longest := m.Berth.median()
+	for _, other := range peers {
+		longest = max(longest, other.Samples.median())
+	}
+
+	drawBar := func(bar peer, fill, textColor string) {
+		width := max(1, int(longestBar*bar.Samples.median()/longest))
+		p.drawText(barLeft-beforeBar, "end", textColor, bar.Name)
+		fmt.Fprintf(&p.body, `<rect x="%d" y="%d" width="%d" height="12" rx="2" fill="%s"/>`+"\n",
+			barLeft, p.y, width, fill)
+		p.drawText(barLeft+width+afterBar, "start", textColor, m.unit.format(bar.Samples))
+		p.y += barPitch
+	}
+	drawBar(peer{"berth", m.Berth}, p.theme.berth, p.theme.text)
+	for _, other := range peers {
+		drawBar(other, p.theme.peer, p.theme.muted)
+	}
+	p.y += belowGroup
+}
+
+// drawText draws Markdown as plain text on the current line.
+func (p *plot) drawText(x int, anchor, color, markdown string) {
+	content := html.EscapeString(strings.ReplaceAll(markdown, "`", ""))
+	fmt.Fprintf(&p.body, `<text x="%d" y="%d" text-anchor="%s" fill="%s">%s</text>`+"\n",
+		x, p.y+textAscent, anchor, color, content)
 }

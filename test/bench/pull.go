@@ -64,7 +64,7 @@ func measurePull(b *bench) {
 	}, func() float64 {
 		return timePull(b.dir, ctr("images", "pull", "--plain-http", image), ctr("images", "rm", "--sync", image))
 	})
-	b.record(goalPull, times[0], times[1])
+	b.record("pull", times[0], times[1])
 }
 
 // largeImage returns an OCI archive.

@@ -2,79 +2,100 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	goruntime "runtime"
 	"slices"
+	"strings"
 	"time"
 )
 
-// step sets up its own cluster and measures one or more goals.
+// step sets up its own cluster and records one or more rows.
 type step struct {
 	name    string
 	measure func(*bench)
+
+	// optional is set for a step that needs a large download. It only runs when it's named.
+	optional bool
 }
 
 var steps = []step{
-	{"run", measureRun},
-	{"edit", measureEditLoop},
-	{"sweep", measureSweep},
-	{"containers", countContainers},
-	{"history", measureHistory},
-	{"instance", measureInstance},
-	{"pull", measurePull},
-	{"move", measureMove},
-	{"gang", measureGang},
-	{"failover", measureFailover},
-	{"lists", measureLists},
-	{"throughput", measureThroughput},
+	{name: "run", measure: measureRun},
+	{name: "edit", measure: measureEditLoop},
+	{name: "sweep", measure: measureSweep},
+	{name: "containers", measure: countContainers},
+	{name: "history", measure: measureHistory},
+	{name: "instance", measure: measureInstance},
+	{name: "pull", measure: measurePull},
+	{name: "move", measure: measureMove},
+	{name: "gang", measure: measureGang},
+	{name: "failover", measure: measureFailover},
+	{name: "lists", measure: measureLists},
+	{name: "throughput", measure: measureThroughput},
 }
 
 // stepTimeout leaves room for a first run's downloads and builds.
 const stepTimeout = 15 * time.Minute
 
-func stepNames() (names []string) {
+func stepNames() []string {
+	var names []string
 	for _, s := range steps {
 		names = append(names, s.name)
 	}
 	return names
 }
 
-// report is the saved outcome of one or more steps.
-type report struct {
-	Origins []string `json:"origins"` // commit, date and machine
-	Results []result `json:"results"`
+// selectSteps returns the named steps. Without names, it returns all that aren't optional.
+func selectSteps(names []string) ([]step, error) {
+	if len(names) == 0 {
+		return slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return s.optional }), nil
+	}
+
+	var selected []step
+	for _, name := range names {
+		s, err := findStep(name)
+		if err != nil {
+			return nil, err
+		}
+		selected = append(selected, s)
+	}
+	return selected, nil
 }
 
-func reportFile(step string) string {
-	return filepath.Join(sized("build/bench", "build/bench-tiny"), step+".json")
+func findStep(name string) (step, error) {
+	i := slices.IndexFunc(steps, func(s step) bool { return s.name == name })
+	if i < 0 {
+		return step{}, fmt.Errorf("unknown step %q (steps: %s)", name, strings.Join(stepNames(), " "))
+	}
+	return steps[i], nil
 }
 
-func (s step) runAndSave(ctx context.Context) error {
+// runAndSave replaces the step's report in dir. If the step fails, its earlier report stays.
+func (s step) runAndSave(ctx context.Context, dir string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return runBench(ctx, func(b *bench) {
-		origin := fmt.Sprintf("commit %s on %s with %d CPUs (%s)", b.output(b.command("git", "describe", "--always", "--dirty")),
-			time.Now().Format(time.DateOnly), goruntime.NumCPU(), goruntime.GOARCH)
+
+	var outcome report
+	err := runBench(ctx, func(b *bench) {
+		outcome.Origin = b.origin()
 		s.measure(b)
-		writeFile(reportFile(s.name), string(must(json.MarshalIndent(report{[]string{origin}, b.results}, "", "  "))))
+		outcome.Results = b.results
 	})
+	if err != nil {
+		return err
+	}
+	return saveReport(dir, s.name, outcome)
 }
 
-// loadReports merges the latest reports of some steps.
-func loadReports(names []string) (merged report, complete bool) {
-	complete = true
-	for _, name := range names {
-		var r report
-		text, err := os.ReadFile(reportFile(name))
-		complete = errors.Join(err, json.Unmarshal(text, &r)) == nil && complete
-		merged.Origins, merged.Results = append(merged.Origins, r.Origins...), append(merged.Results, r.Results...)
+// origin describes the commit, the date and the machine.
+func (b *bench) origin() string {
+	commit := b.output(b.command("git", "describe", "--always"))
+
+	// The benchmark's own output doesn't change what's measured.
+	changes := b.output(b.command("git", "status", "--porcelain", "--untracked-files=no", ":!docs", ":!"+resultsDir))
+	if changes != "" {
+		commit += "-dirty"
 	}
-	slices.Sort(merged.Origins)
-	merged.Origins = slices.Compact(merged.Origins)
-	slices.SortFunc(merged.Results, func(a, b result) int { return int(a.Goal - b.Goal) })
-	return merged, complete
+
+	date := time.Now().Format(time.DateOnly)
+	return fmt.Sprintf("commit %s on %s with %d CPUs (%s)", commit, date, goruntime.NumCPU(), goruntime.GOARCH)
 }

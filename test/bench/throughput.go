@@ -30,7 +30,7 @@ func measureThroughput(b *bench) {
 		expect("placed runs", f.endRuns(model.PhaseStopped, "stopped", func(*model.Run) bool { return true }), burstStarts)
 		return float64(burstStarts) / took
 	}, baseline)
-	b.record(goalThroughput, rates[0], rates[1])
+	b.record("throughput", rates[0], rates[1])
 }
 
 // buildBaseline returns the cached program, or "" if this clone doesn't have the commit.
