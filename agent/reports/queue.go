@@ -4,6 +4,7 @@ package reports
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"berth/internal/retry"
@@ -178,13 +179,13 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.Orphans = cmp.Or(later.Orphans, earlier.Orphans)
 	earlier.Shares = cmp.Or(later.Shares, earlier.Shares)
 	earlier.BasicFacts = cmp.Or(later.BasicFacts, earlier.BasicFacts)
-	earlier.Idle = cmp.Or(later.Idle, earlier.Idle)
 	earlier.GPUMemory = cmp.Or(later.GPUMemory, earlier.GPUMemory)
 
 	// Changes accumulate.
 	for _, run := range later.Runs {
 		earlier.Runs = appendRun(earlier.Runs, run)
 	}
+	earlier.Idle = mergeIdle(earlier.Idle, later.Idle)
 	earlier.Released = append(earlier.Released, later.Released...)
 	earlier.Health = append(earlier.Health, later.Health...)
 	earlier.Volumes = append(earlier.Volumes, later.Volumes...)
@@ -193,6 +194,25 @@ func merge(earlier, later model.Report) model.Report {
 	earlier.StartOvers = append(earlier.StartOvers, later.StartOvers...)
 	earlier.Models = append(earlier.Models, later.Models...)
 	return earlier
+}
+
+// mergeIdle combines two lists of runs that have become idle or active. Either can be nil.
+//
+// A run that became active stays listed, because a late report could let the cluster stop it. A run that became idle
+// doesn't have to: if it still is, the agent's next check reports it again.
+func mergeIdle(earlier, later *[]model.RunIdle) *[]model.RunIdle {
+	if earlier == nil || later == nil {
+		return cmp.Or(later, earlier)
+	}
+
+	merged := slices.Clone(*later)
+	for _, change := range *earlier {
+		replaced := slices.ContainsFunc(*later, func(newer model.RunIdle) bool { return newer.Run == change.Run })
+		if !change.IsIdle && !replaced && len(merged) < model.MaxReportChanges {
+			merged = append(merged, change)
+		}
+	}
+	return &merged
 }
 
 // appendRun adds next to runs. If that run's most recent report is for the same phase, next replaces it instead.

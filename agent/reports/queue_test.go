@@ -3,6 +3,7 @@ package reports
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,4 +52,16 @@ func TestFlush(t *testing.T) {
 		}
 		stop()
 	})
+}
+
+// Each service that gets a request reports it separately. Losing one of the reports would put a busy service to sleep.
+func TestMergeKeepsRunsThatBecameActive(t *testing.T) {
+	earlier := []model.RunIdle{{Run: "chat"}, {Run: "embed"}, {Run: "rank", IsIdle: true}}
+	later := []model.RunIdle{{Run: "embed", IsIdle: true}, {Run: "speech"}}
+
+	merged := merge(model.Report{Idle: &earlier}, model.Report{Idle: &later})
+	want := []model.RunIdle{{Run: "embed", IsIdle: true}, {Run: "speech"}, {Run: "chat"}}
+	if !slices.Equal(*merged.Idle, want) {
+		t.Errorf("merged changes = %v, want %v", *merged.Idle, want)
+	}
 }
