@@ -229,9 +229,10 @@ func New(cfg Config) (*Agent, error) {
 func (a *Agent) initComponents() {
 	cfg := &a.cfg
 
-	// Wrap cfg.Volumes in three layers, so that every use of a volume also deletes any stale packed copy of its results
-	// (packs), evicts job caches to free space for it (caches), and respects any move or backup in progress
-	// (transfers).
+	// Wrap cfg.Volumes in three layers, which then apply to every use of a volume:
+	//   - packs keeps copies of small results that can be read without a mount, and deletes a copy that goes stale.
+	//   - caches evicts job caches to free space for the volume.
+	//   - transfers protects any move or backup of the volume that's in progress.
 	a.caches = a.newCaches()
 	a.packs = results.NewPacks(filepath.Join(cfg.Dir, "volumes", "results"), cfg.Volumes)
 	cfg.Volumes = a.caches.YieldTo(a.packs)

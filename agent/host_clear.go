@@ -15,8 +15,10 @@ import (
 )
 
 // TerminateContainers sends each running container its stop signal, and waits until it has exited or its grace period,
-// capped at limit, is over. The caller kills what's left. It's for a host without a running agent, as when berth is
-// uninstalled. dir is the agent's Config.Dir.
+// capped at limit, is over. The caller must kill any container that's still running afterward. dir is the agent's
+// Config.Dir.
+//
+// Use it on a host without a running agent, as when berth is being uninstalled.
 func TerminateContainers(
 	ctx context.Context, rt runtime.Runtime, containers []runtime.Container, dir string, limit time.Duration,
 ) error {

@@ -36,8 +36,9 @@ func (r *runner) checkImageRequirement(ctx context.Context, in input) bool {
 			continue
 		}
 
-		// The cluster requeues a stopped run, and the scheduler then picks GPUs that meet the requirement. If it can't
-		// learn the requirement, that would go on forever.
+		// The cluster requeues a stopped run, and the scheduler then picks GPUs that meet the requirement. But a
+		// requirement that's too long to report never reaches the scheduler, which could keep picking the wrong GPUs.
+		// In that case, fail the run.
 		phase := model.PhaseStopped
 		if !images.CanReport(requirement) {
 			phase = model.PhaseFailed
@@ -53,7 +54,7 @@ func (r *runner) checkImageRequirement(ctx context.Context, in input) bool {
 
 // explainTooNewCUDA says why a program for a major CUDA version can't use a run's GPUs, or returns "" if it can.
 func (a *Agent) explainTooNewCUDA(assignment *model.Assignment, major int) string {
-	if major == 0 {
+	if major == 0 { // the run isn't known to have used CUDA
 		return ""
 	}
 
@@ -83,10 +84,11 @@ func (a *Agent) warnOfTooNewCUDA(assignment *model.Assignment, major int) string
 	return text
 }
 
-// addCUDAWarning adds a warning to the final report if one of the run's programs couldn't use its GPUs. It returns the
-// warning if the log doesn't have it yet.
+// addCUDAWarning adds a warning to end, the run's final report, if one of the run's programs couldn't use the GPUs. It
+// returns the warning if the run's log doesn't have it yet, and "" otherwise.
 func (r *runner) addCUDAWarning(end *model.RunReport, in input) (forLog string) {
-	if in.assignment == nil || !in.hasExitStatus() || end.NeedsCUDA != 0 {
+	alreadyAdded := end.NeedsCUDA != 0
+	if in.assignment == nil || !in.hasExitStatus() || alreadyAdded {
 		return ""
 	}
 

@@ -18,10 +18,12 @@ import (
 // run if something that used to work has been broken for minutes: the health path returns a 5xx status, or the port
 // refuses connections.
 //
-// Stopping a healthy server is worse than being slow to notice a dead one, so any other result starts the count over.
-// That includes a timeout, which a server under load causes, and so does a container that's frozen for a backup. The
-// count also starts over when berthd restarts. A server that answers nothing at all may be hung, or may be working on
-// one long request. Only its owner can tell, so it's reported and left running.
+// Stopping a healthy server is worse than being slow to notice a dead one, so any other result resets the count of
+// failed checks. Even a timeout resets it, because the server may just be under load, or frozen for a backup. The
+// count also starts over when berthd restarts.
+//
+// A server that answers nothing at all may be hung, or may be working on one long request. Only its owner can tell, so
+// the agent reports it as unresponsive and leaves it running.
 
 const (
 	healthInterval = 30 * time.Second
@@ -29,10 +31,10 @@ const (
 	healthTimeout = time.Minute
 	// maxFailedChecks is the number of failed checks that span three minutes.
 	maxFailedChecks = 7
-	// maxSilentWork is how long open requests excuse failed checks if the server sends none of them anything. With the
-	// checks that follow, that makes ten minutes, after which OpenAI's client libraries give up too.
+	// maxSilentWork is how long failed checks are ignored while the server has open requests but sends no output.
+	// Together with maxFailedChecks, that makes ten minutes, after which OpenAI's client libraries give up too.
 	maxSilentWork = 7 * time.Minute
-	// maxSilence is how long a server can answer neither health checks nor requests before it's reported.
+	// maxSilence is how long a server can go without answering anything before it's reported as unresponsive.
 	maxSilence = 5 * time.Minute
 	// healthLoadMargin is how long a health check can show in a GPU's utilization, which the driver averages.
 	healthLoadMargin = 2 * time.Second
@@ -87,6 +89,7 @@ func (r *runner) checkHealth(ctx context.Context, probe *prober) healthResult {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 
+	// A check can make the server use its GPU. That load mustn't keep an idle service from going to sleep.
 	r.expectHealthLoad(healthTimeout)
 	defer r.expectHealthLoad(healthLoadMargin)
 
@@ -120,7 +123,8 @@ func (r *runner) judgeHealth(in input, result healthResult) {
 	}
 
 	problem := result.describeFailure(in.assignment, r.progress.lifecycle.Health)
-	r.noteSilence(in, result.err != nil && problem == "")
+	unanswered := result.err != nil && problem == "" // no response, but no proof of a failure either, as in a timeout
+	r.noteSilence(in, unanswered)
 	if problem == "" {
 		health.failingSince = 0
 		health.failedChecks = 0
@@ -130,10 +134,11 @@ func (r *runner) judgeHealth(in input, result healthResult) {
 		health.failingSince = in.now
 	}
 
-	// A server at its concurrency limit answers 503 on every path, as uvicorn does. But requests also stay open on a
-	// server that hangs, so they only excuse one that's still sending output.
+	// Don't count the failure if the server is just busy. At its concurrency limit, a server such as uvicorn answers
+	// 503 on every path. A hung server has open requests too, so the server must also have sent output recently.
 	silentSince := max(health.failingSince, time.Duration(r.lastOutputAt.Load()))
-	if result.hadRequests && in.now-silentSince < maxSilentWork {
+	busy := result.hadRequests && in.now-silentSince < maxSilentWork
+	if busy {
 		return
 	}
 
@@ -148,7 +153,8 @@ func (r *runner) judgeHealth(in input, result healthResult) {
 // noteSilence keeps runner.unresponsiveSince up to date. unanswered says whether the latest check got no response.
 func (r *runner) noteSilence(in input, unanswered bool) {
 	health := &r.progress.health
-	if !unanswered || health.lastAnswerAt == 0 {
+	firstCheck := health.lastAnswerAt == 0
+	if firstCheck || !unanswered {
 		health.lastAnswerAt = in.now
 	}
 	silence := in.now - max(health.lastAnswerAt, time.Duration(r.lastOutputAt.Load()))
@@ -173,7 +179,8 @@ func (a *Agent) unresponsiveSince(run string) time.Time {
 	return time.Time{}
 }
 
-// describeFailure says how the check shows that something has broken, or returns "" if it doesn't show that.
+// describeFailure describes what has broken, or returns "" if the result doesn't prove that anything has. passed lists
+// what has worked before, and only those things can count as broken.
 func (h healthResult) describeFailure(a *model.Assignment, passed checkpoint.PassedChecks) string {
 	probe := a.Spec.EffectiveProbe()
 	switch {

@@ -15,7 +15,8 @@ import (
 // restartCheckInterval is how often the metrics of a restarted job are read, until they show whether it has resumed.
 const restartCheckInterval = 15 * time.Second
 
-// beginMetrics records a job's metrics so far on its disk. The job can run without that, so a failure is only logged.
+// beginMetrics saves the metrics of a job's earlier attempts on its volume. The job can run without them, so a failure
+// is only logged.
 func (p *preparer) beginMetrics(ctx context.Context, resources *containerspec.Resources) {
 	job := p.assignment
 	if job.Kind != model.KindJob || containerspec.VolumeID(job) == "" {
@@ -29,7 +30,7 @@ func (p *preparer) beginMetrics(ctx context.Context, resources *containerspec.Re
 // watchRestarts checks whether restarted jobs have started over, until ctx is done.
 func (a *Agent) watchRestarts(ctx context.Context) {
 	for retry.Sleep(ctx, restartCheckInterval, nil) {
-		var unsettled []string
+		var unsettled []string // the runs for which the answer isn't known yet
 		for _, job := range a.runsNotStopping() {
 			if job.Kind == model.KindJob && !a.results.IsSettled(job.Run) {
 				unsettled = append(unsettled, job.Run)
@@ -43,7 +44,8 @@ func (a *Agent) watchRestarts(ctx context.Context) {
 	}
 }
 
-// reportStartOver tells the cluster that a run has started its job's training over.
+// reportStartOver tells the cluster that a run has started its job's training over. after says how far the training
+// had come, for example "step 700".
 func (a *Agent) reportStartOver(run, after string) {
 	a.mu.Lock()
 	job := a.view.assignments[run]

@@ -17,27 +17,32 @@ import (
 	"berth/runtime/outputs"
 )
 
-// A job's outputs are the files that it writes to its working directory. They become results when an attempt ends. See
-// runtime/outputs/DESIGN.md.
+// A job's outputs are the files that it writes to its working directory. When an attempt ends, the agent makes them
+// results by linking them into the volume's results directory. Until then, the outputs are pending. Results that berth
+// chose by itself are called collected, and those that the user chose are called declared.
+//
+// The root layer is the part of a volume that holds the changes to the image's files. See runtime/outputs/DESIGN.md.
 
-// releaseOutputs prepares a mounted volume for a container that can change the outputs of an earlier run. It reports
-// whether that container needs the volume's root layer, because an earlier attempt of its job has saved its work there.
+// releaseOutputs deals with the outputs of an earlier run on the volume mounted at dir, before a new container can
+// change them. It reports whether the new container needs the existing root layer, which is the case if an earlier
+// attempt of the same job saved its work there.
 func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bool) {
 	run := p.assignment
 
-	// Only a job's own next attempt takes its outputs back. If anything else takes over the volume, the results stay.
 	var err error
 	switch {
 	case run.Kind != model.KindJob:
+		// If the volume comes from a job, that job's outputs stay results for good.
 		p.agent.linkPendingOutputs(ctx, containerspec.VolumeID(run), dir)
 		err = outputs.Reset(dir)
 	case run.Attempt > 1 || p.restarting:
+		// The same job continues. Remove the links, so that deleting an output frees its space.
 		needsRoot = outputs.NeedsRootLayer(dir)
-		image := ""
+		keptRootImage := "" // stays empty if the container gets a new root layer
 		if needsRoot && !run.Spec.FreshRoot {
-			image = run.Spec.ImageDigest
+			keptRootImage = run.Spec.ImageDigest
 		}
-		err = outputs.Unlink(ctx, dir, image)
+		err = outputs.Unlink(ctx, dir, keptRootImage)
 	}
 	if err != nil {
 		p.agent.warn("failed to release the previous run's outputs", err, "run", p.run)
@@ -49,7 +54,7 @@ func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bo
 // would have no results, and its storage policy might then delete everything that it wrote.
 func (r *runner) beginOutputs(ctx context.Context, job *model.Assignment) error {
 	id := containerspec.VolumeID(job)
-	isSetup := setupcache.IsCommand(job.Spec.Command) // its product is its image
+	isSetup := setupcache.IsCommand(job.Spec.Command) // a setup job produces an image instead of results
 	if id == "" || job.Kind != model.KindJob || isSetup {
 		return nil
 	}
@@ -90,7 +95,8 @@ func (r *runner) mountResults(ctx context.Context, job *model.Assignment) (dir s
 		return ""
 	}
 	dir = volume.Path
-	if err == nil && !volume.Mounted { // the host was restarted; unmountDisk follows
+	if err == nil && !volume.Mounted {
+		// The host has rebooted, so mount the volume again. unmountDisk unmounts it later.
 		dir, err = a.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: volume.SizeMiB, IsUnreserved: true})
 	}
 	if err != nil {
@@ -100,8 +106,8 @@ func (r *runner) mountResults(ctx context.Context, job *model.Assignment) (dir s
 	return dir
 }
 
-// linkOutputs makes the outputs on a mounted, locked volume its results, and reports the outcome to the cluster. It
-// returns a warning for the job's log, unless an earlier call has.
+// linkOutputs turns the outputs on a mounted, locked volume into results, and reports the outcome to the cluster. It
+// may return a warning for the job's log, but only if the outputs were still pending.
 func (a *Agent) linkOutputs(ctx context.Context, id, dir string) (warning string) {
 	wasPending := outputs.IsPending(dir)
 	if wasPending {
@@ -148,6 +154,7 @@ func (a *Agent) copyResultsFromContainer(ctx context.Context, container string, 
 		return a.CopyResults(ctx, container, nil, w)
 	}
 
+	// A running job's outputs aren't linked yet, so find the files that would become its results.
 	var running *outputs.Preview
 	if !filecontainer.IsFileContainer(container) {
 		running, err = outputs.ReadPreview(dir)
@@ -156,6 +163,8 @@ func (a *Agent) copyResultsFromContainer(ctx context.Context, container string, 
 		}
 	}
 
+	// If any of the results are collected, mark the archive with the names of the declared ones, so that its reader
+	// can tell the two apart.
 	if running != nil && running.Collected {
 		w = archive.MarkCollected(w, running.Declared)
 		if !withCollected {

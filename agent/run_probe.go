@@ -70,7 +70,7 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 	left := max(0, timeout-elapsed)
 
 	probe := r.newProber(in)
-	probe.stopsAtRefusal = !in.progress.healthPathRefused
+	probe.stopsIfPathRejected = !in.progress.healthPathRefused
 
 	// The outer function runs in the background. The function that it returns then runs on the runner's goroutine.
 	r.startTask(ctx, &r.probeTask, noTimeout, func(ctx context.Context) func(input) {
@@ -83,9 +83,9 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 			}
 		}
 
-		// The path may have a typo, so say that now. Then go on probing, because some servers return 404 while they
-		// load.
-		if probe.stopsAtRefusal && isRefusal(status) {
+		// The path may have a typo, so say that now. Don't fail the run, because some servers return 404 while they
+		// load. The runner then starts another probe, which doesn't stop early.
+		if probe.stopsIfPathRejected && isPathRejected(status) {
 			return func(in input) {
 				r.progress.healthPathRefused = true
 				r.queueReport(in.assignment, model.PhaseStarting, reasonAwaitingProbe,
@@ -97,7 +97,7 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 			// Fail the run by setting its final report.
 			message := fmt.Sprintf("timed out after %s waiting for %s (last error: %v)",
 				words.Duration(timeout), describeProbe(spec), err)
-			if isRefusal(status) {
+			if isPathRejected(status) {
 				message += ". " + healthPathAdvice
 			}
 			message = redact.Text(message, r.secrets)
@@ -112,8 +112,8 @@ func isSuccess(status int) bool {
 	return status >= http.StatusOK && status < http.StatusMultipleChoices
 }
 
-// isRefusal reports whether an HTTP status says that the server is up, but has no answer at this path.
-func isRefusal(status int) bool {
+// isPathRejected reports whether an HTTP status says that the server is up, but has no answer at this path.
+func isPathRejected(status int) bool {
 	return status >= http.StatusMultipleChoices && status < http.StatusInternalServerError
 }
 
@@ -131,8 +131,8 @@ type prober struct {
 	boottime   func() time.Duration
 	assignment *model.Assignment
 	secrets    map[string]model.Secret
-	// stopsAtRefusal makes untilReady return early if the server refuses the path.
-	stopsAtRefusal bool
+	// stopsIfPathRejected makes untilReady return early if the server answers with a 3xx or 4xx status.
+	stopsIfPathRejected bool
 
 	written int64 // runtime.Usage.Written at the last call to isDownloading
 }
@@ -170,7 +170,7 @@ func (p *prober) untilReady(ctx context.Context, deadline, timeout time.Duration
 		if now >= deadline {
 			return status, err
 		}
-		if p.stopsAtRefusal && isRefusal(status) {
+		if p.stopsIfPathRejected && isPathRejected(status) {
 			return status, err
 		}
 		retry.Sleep(ctx, min(probeInterval(now-start), deadline-now), nil)

@@ -38,16 +38,16 @@ func (a *Agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 
 // volumeDirsOfRuns returns where the volumes of the runs that have started are mounted, keyed by run.
 func (a *Agent) volumeDirsOfRuns(ctx context.Context, runs []string) (map[string]string, error) {
-	runOn := map[string]string{} // by volume
+	runByVolume := map[string]string{} // maps each volume's ID to its run
 	a.mu.Lock()
 	for _, run := range runs {
 		id := containerspec.VolumeID(a.view.assignments[run])
 		if id != "" && a.runners[run] != nil && a.runners[run].hasRun {
-			runOn[id] = run
+			runByVolume[id] = run
 		}
 	}
 	a.mu.Unlock()
-	if len(runOn) == 0 {
+	if len(runByVolume) == 0 {
 		return nil, nil
 	}
 
@@ -58,16 +58,17 @@ func (a *Agent) volumeDirsOfRuns(ctx context.Context, runs []string) (map[string
 
 	dirs := map[string]string{}
 	for _, volume := range mounted {
-		if run := runOn[volume.ID]; run != "" {
+		if run := runByVolume[volume.ID]; run != "" {
 			dirs[run] = volume.Path
 		}
 	}
 	return dirs, nil
 }
 
-// withRunningOutputs adds the outputs of a running job to its summary, which may not be in the list yet.
+// withRunningOutputs adds a running job's outputs, the files that will become its results, to the job's entry in
+// summaries. It appends an entry if the job has none yet.
 func (a *Agent) withRunningOutputs(summaries []jobmetrics.Summary, run, volumeDir string) []jobmetrics.Summary {
-	if a.results.IsSaved(run) {
+	if a.results.IsSaved(run) { // the job has ended, and its saved summary is complete
 		return summaries
 	}
 	if i := slices.IndexFunc(summaries, func(s jobmetrics.Summary) bool { return s.Run == run }); i >= 0 {
@@ -100,7 +101,8 @@ func (r *runner) saveMetrics(volumeDir string) {
 // maxCheckedResults limits the entries that noteOutsideLinks reads, because the end of the run waits for it.
 const maxCheckedResults = 2000
 
-// noteOutsideLinks warns in a job's finished log about results that are only links to other files.
+// noteOutsideLinks adds a warning to a finished job's log if any of its results is a symlink to a file outside the
+// results directory.
 func (r *runner) noteOutsideLinks(ctx context.Context) {
 	a := r.agent
 	job := r.lastAssignment
@@ -130,7 +132,8 @@ func (r *runner) noteOutsideLinks(ctx context.Context) {
 		"isn't downloaded, backed up or passed to other jobs. Copy or move the file instead", links[0], more))
 }
 
-// packResults packs a job's small results, just before its volume is unmounted.
+// packResults saves a copy of a job's results, if they're small, so that they can be read without mounting the volume.
+// Call it just before the volume is unmounted.
 func (r *runner) packResults(ctx context.Context, volume, dir string) {
 	job := r.lastAssignment
 	if job == nil || job.Kind != model.KindJob || outputs.IsPending(dir) {

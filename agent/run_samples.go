@@ -40,6 +40,7 @@ func (a *Agent) measure(ctx context.Context) {
 		}
 	})
 
+	// Check for restarted jobs that have started their training over.
 	watching.Go(func() { a.watchRestarts(ctx) })
 
 	// Take samples until ctx is done, and check for idle runs after each round.

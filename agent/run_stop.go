@@ -215,8 +215,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	return nil
 }
 
-// linkTimeout is how long the end of a run waits for its outputs to be linked. Any rest is linked before the volume is
-// unmounted.
+// linkTimeout is how long the end of a job waits for its outputs, the files in its working directory, to be linked
+// into its results. Any that remain are linked before the volume is unmounted.
 const linkTimeout = actionTimeout / 2
 
 // saveEnd saves everything that must outlive the container: its output, final report, run time and metrics. The end
@@ -225,7 +225,8 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
-	// Link the outputs first. They're then synced with the rest, and the cluster hears about them before the run's end.
+	// Link a job's outputs into its results first. That way, syncOutput syncs the links too, and the cluster hears
+	// about the results before it hears that the run has ended.
 	var volumeDir, warning string
 	continuesInNewContainer := end == nil && in.isRestarting()
 	if !continuesInNewContainer {

@@ -30,6 +30,8 @@ type runner struct {
 
 	// lastOutputAt is when a service last sent part of a response that wasn't an error, on the boot clock.
 	lastOutputAt atomic.Int64
+	// cudaWarningLogged is true once the log has the warning from warnOfTooNewCUDA.
+	cudaWarningLogged atomic.Bool
 
 	// The following fields are guarded by Agent.mu.
 
@@ -42,8 +44,6 @@ type runner struct {
 	containerState runtime.State
 	// hasRun is true if the container is or ever was running.
 	hasRun bool
-	// cudaWarningLogged is true once the log has the warning from warnOfTooNewCUDA.
-	cudaWarningLogged atomic.Bool
 	// logComplete is true once the container has exited and its log writer has finished.
 	logComplete bool
 	// waitingForLock is true while someone else holds a lock that this run needs.

@@ -24,7 +24,8 @@ func (v *View) CheckReader(object model.Owned) error {
 	return v.View.CheckReader(v.Caller.StateCaller(), object)
 }
 
-// CanReadCollected reports whether the caller can also read the results that berth collected by itself.
+// CanReadCollected reports whether the caller can also read a job's collected results. Those are files that berth took
+// from the job's working directory by itself, so they're more private than the results that the user chose.
 func (v *View) CanReadCollected(object model.Owned) bool {
 	return v.Caller.CheckContents() == nil && v.View.CanReadCollected(v.Caller.StateCaller(), object)
 }

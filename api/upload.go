@@ -122,8 +122,9 @@ func (u *Upload) Read(p []byte) (int, error) {
 	return n, model.Errorf(model.CodeMalformed, "incomplete archive: %v", err)
 }
 
-// Explain returns the error to report when the code that read the upload has returned err, which may be nil. That code
-// may be on another node, and takes an upload that was too slow or stalled for a bad archive.
+// Explain returns the error to report, given the result of the code that consumed the upload. If err isn't nil and
+// Read gave up on a slow or stalled client, it returns that cause instead. The consumer may be on another node, where
+// it only sees the data end early and so blames the archive.
 func (u *Upload) Explain(err error) error {
 	if cause := u.gaveUp.Load(); err != nil && cause != nil {
 		return *cause

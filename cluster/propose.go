@@ -108,10 +108,11 @@ func (p *proposer) attempt(
 	ctx context.Context, cmd state.Command, caller state.Caller, timeout <-chan time.Time,
 ) (outcome, error) {
 	r := p.leader.route()
-	if r.client != nil {
+	if leaderIsRemote := r.client != nil; leaderIsRemote {
 		return p.forward(ctx, r, cmd, caller)
 	}
 
+	// Either this server is the leader, or it can't reach one. In that case, submit waits for the route to change.
 	proposal := newProposal(cmd, caller)
 	err := submit(ctx, p.lifecycle, p.queue, proposal, r.changed, timeout)
 	if errors.Is(err, errLeaderChanged) {
@@ -136,7 +137,7 @@ func (p *proposer) ProposeAsync(
 	}
 
 	r := p.leader.route()
-	if r.client != nil {
+	if leaderIsRemote := r.client != nil; leaderIsRemote {
 		return proposeAgain, nil
 	}
 

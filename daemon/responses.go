@@ -9,6 +9,9 @@ import (
 	"berth/model"
 )
 
+// In this file, a service is a user's container that answers HTTP requests, such as a model server. Its responses pass
+// through berthd, so stopping berthd right away would cut them off.
+
 // MaxFinishTime is how long an orderly stop waits for the responses that services are sending. It's half of
 // TimeoutStopSec in berthd.service, which leaves the other half for stopping the components.
 const MaxFinishTime = 30 * time.Second
@@ -28,7 +31,8 @@ func (d *Daemon) FinishResponses(ctx context.Context) {
 	}
 }
 
-// trackedAgent is the agent as the gateways see it. It tracks the responses that this node's services send to them.
+// trackedAgent wraps this node's agent, through which servers connect to its containers. It tracks the responses that
+// services send over those connections, so that FinishResponses can wait for them.
 type trackedAgent struct {
 	*agent.Agent
 	responses *inflight.Responses

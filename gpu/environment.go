@@ -38,8 +38,8 @@ func LibraryDirs(valueOf func(name string) string) []string {
 	return []string{DriverLibDir}
 }
 
-// CUDA returns what decides which CUDA programs and images run on the device, given the versions of its node's driver.
-// It returns the zero value, which rules nothing out, for a simulated device.
+// CUDA returns the facts that determine which CUDA programs and images the device can run. The arguments describe the
+// driver on its node. For a simulated device, it returns the zero value, which allows everything.
 func (i *Info) CUDA(driverVersion, cudaVersion string) cudaversion.GPU {
 	if i.Simulated {
 		return cudaversion.GPU{}

@@ -100,11 +100,14 @@ type ImageName struct {
 
 // SetupImage records what is needed to decide whether the cached result of a berth.yaml setup can be reused.
 type SetupImage struct {
-	Key         string                 `cbor:"1,keyasint"` // SetupBuild.Key or ScopedKey; empty if the setup failed
+	// Key is a checksum of the setup's settings: its SetupBuild.Key or ScopedKey. It's empty if the setup failed.
+	Key string `cbor:"1,keyasint"`
+	// Observation says which of the project's files the setup used.
 	Observation setupcache.Observation `cbor:"2,keyasint"`
 	// Notice is what the user should know about the save, such as which files were left out.
 	Notice string `cbor:"3,keyasint,omitempty"`
-	// Step is set for a starting image. An incremental setup can start from it if Step is among its SetupBuild.Steps.
+	// Step is set if later setups can start from this image instead of their base image. It's the checksum that such a
+	// setup must have among its SetupBuild.Steps.
 	Step string `cbor:"4,keyasint,omitempty"`
 }
 

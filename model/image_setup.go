@@ -8,6 +8,10 @@ import (
 	"berth/model/setupcache"
 )
 
+// A setup job runs the setup commands of a berth.yaml, and its container is then saved as the project's image. An
+// incremental setup can run on an earlier setup's image, called its starting image, instead of on the base image. Such
+// a run is called an update. Its commands are counted in steps (see package setupcache).
+
 // Reasons for a setup job whose commands have ended. If they succeeded, the job is deleted once its image is saved.
 const (
 	ReasonSavingImage = "saving_image"
@@ -26,8 +30,8 @@ type IncrementalSetup struct {
 	Rebuild bool     `json:"rebuild,omitempty" doc:"start from the base image anyway"`
 }
 
-// SetupBuild says how a setup job relates to the cache. The server computes it when the job is created, so a secret
-// that changes afterward can't make the image pass for one that was built with the new value.
+// SetupBuild holds the checksums by which a setup job's image is found again. The server computes them when the job is
+// created, so a secret that changes afterward can't make the image pass for one that was built with the new value.
 type SetupBuild struct {
 	// Key is a checksum of everything that the setup depends on, except its files.
 	Key string `json:"-" cbor:"1,keyasint,omitempty"`
@@ -77,8 +81,9 @@ func (r *Run) AddSetupMode(inst *Instance) {
 	r.Spec.Env = append(slices.Clone(r.Spec.Env), mode)
 }
 
-// ScopedKey returns the key for an update's image. It inherits files that its inputs don't explain, so unlike a clean
-// build, it's only valid within the cache's scope. If the setup isn't incremental, ScopedKey returns Key.
+// ScopedKey returns the key for an update's image. Such an image inherits files from its starting image, so unlike a
+// clean build, it's only valid among the jobs that share starting images. The last step's checksum covers that scope.
+// If the setup isn't incremental, ScopedKey returns Key.
 func (b *SetupBuild) ScopedKey() string {
 	if len(b.Steps) == 0 {
 		return b.Key
@@ -108,7 +113,8 @@ func (i *Instance) PartialImageName() string { return setupcache.ImageName("part
 
 // AwaitedSetup returns the ID of the setup job that has yet to build the spec's image, or "" if there is none.
 func (s *RunSpec) AwaitedSetup() string {
-	if s.ImageDigest != "" || !setupcache.IsImage(s.Image) {
+	alreadyBuilt := s.ImageDigest != ""
+	if alreadyBuilt || !setupcache.IsImage(s.Image) {
 		return ""
 	}
 	return setupcache.JobOf(s.Image)

@@ -44,10 +44,10 @@ type ServiceInfo struct {
 	LocalURL  string `json:"local_url,omitempty" doc:"berthd's plain HTTP address on the server itself, which is where an SSH tunnel must lead"`
 }
 
-// ReservedName is a service's former name or model name. For a while, its callers are protected from reaching another
-// user's service under it.
+// ReservedName is a name or model name that a service no longer has. It stays reserved for a while, so that clients
+// that still use it don't reach another user's service.
 type ReservedName struct {
-	Key   string    `cbor:"1,keyasint"`
+	Key   string    `cbor:"1,keyasint"` // the name and its kind, such as "model llama"
 	Owner string    `cbor:"2,keyasint"`
 	Until time.Time `cbor:"3,keyasint"`
 }

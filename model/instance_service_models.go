@@ -27,8 +27,9 @@ type RunModelDetails struct {
 	Details ModelDetails `json:"details" cbor:"3,keyasint"`
 }
 
-// withheldModelFields are never taken from a server, because they say what a model is called or whose it is. vLLM
-// also makes up a new "created" and "permission" for each response, which would look like a change.
+// withheldModelFields are the fields that berth drops from a server's description of a model. Most of them say what the
+// model is called or whose it is. vLLM makes up a new "created" and "permission" for each response, which would look
+// like a change.
 var withheldModelFields = []string{"id", "name", "model", "aliases", "object", "owned_by", "created", "permission"}
 
 // DecodeModelFields returns the fields of a JSON object that berth can pass on to clients. The result is never nil, and
@@ -96,7 +97,7 @@ func encodeModelFields(fields map[string]json.RawMessage) string {
 	for _, name := range names {
 		kept[name] = fields[name]
 		longer, err := json.Marshal(kept)
-		text := strings.ToValidUTF8(string(longer), "?") // the log accepts only UTF-8
+		text := strings.ToValidUTF8(string(longer), "?") // the Raft log accepts only UTF-8
 		if err != nil || len(text) > MaxReportText {
 			break
 		}

@@ -37,21 +37,24 @@ func (s *RunSpec) Changeable() *ChangeableOptions {
 	// Always include StopGrace, because leaving it out would imply the default rather than 0.
 	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)}
 
-	from := reflect.ValueOf(s).Elem()
-	to := reflect.ValueOf(shown).Elem()
-	for i, o := range layerTypes[from.Type()] {
-		// The tag see:"members" marks the options that every member of the workspace can read.
-		if o.change == "" || o.see != "members" || from.Field(i).IsZero() {
+	// RunSpec and ChangeableOptions are both defined from Options, so a field has the same index in both.
+	source := reflect.ValueOf(s).Elem()
+	target := reflect.ValueOf(shown).Elem()
+	for i, option := range layerTypes[source.Type()] {
+		value := source.Field(i)
+		canChange := option.change != ""
+		visibleToMembers := option.see == "members"
+		if !canChange || !visibleToMembers || value.IsZero() {
 			continue
 		}
 
-		field := to.Field(i)
-		if field.Type() != from.Field(i).Type() {
-			// Spec uses a pointer where RunSpec uses a number.
+		field := target.Field(i)
+		if field.Type() != value.Type() {
+			// ChangeableOptions has a pointer where RunSpec has a number, so allocate the number first.
 			field.Set(reflect.New(field.Type().Elem()))
 			field = field.Elem()
 		}
-		field.Set(from.Field(i))
+		field.Set(value)
 	}
 	return shown
 }
@@ -68,16 +71,18 @@ type InstanceField struct {
 var InstanceFields = listInstanceFields()
 
 func listInstanceFields() (fields []InstanceField) {
-	for _, layer := range []any{UpdateInstanceRequest{}, Spec{}, PolicyRequest{}} {
-		for _, o := range readTags(layer)[reflect.TypeOf(layer)] {
-			if o.Name == "" {
-				continue // It's an embedded struct.
+	// The request's own fields come first, followed by those of the two structs that it embeds.
+	for _, part := range []any{UpdateInstanceRequest{}, Spec{}, PolicyRequest{}} {
+		for _, option := range optionsOfType(reflect.TypeOf(part)) {
+			isEmbedded := option.Name == ""
+			if isEmbedded {
+				continue
 			}
 			fields = append(fields, InstanceField{
-				Name:       o.Name,
-				Flag:       o.Flag,
-				CanChange:  o.change != "",
-				NeedsStart: o.change == "start",
+				Name:       option.Name,
+				Flag:       option.Flag,
+				CanChange:  option.change != "",
+				NeedsStart: option.change == "start",
 			})
 		}
 	}
@@ -124,9 +129,12 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 	return changed
 }
 
-// RenderChange validates the environment and secrets in an update request. It returns the requested options with their
-// values escaped the way a RunSpec stores them.
-func (i *Instance) RenderChange(requested Spec) (Spec, error) {
+// EscapeChange validates the environment and secrets in an update request, and returns the options with the
+// environment escaped.
+//
+// When a container starts, its node replaces ${name} in the environment if the instance has a secret variable with that
+// name. Text from a request is meant literally, so EscapeChange turns such a reference into $${name}.
+func (i *Instance) EscapeChange(requested Spec) (Spec, error) {
 	envAndSecrets := Spec{Env: requested.Env, Secrets: requested.Secrets}
 	if err := envAndSecrets.validateRequest(); err != nil {
 		return requested, err
@@ -138,7 +146,6 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 		secrets[name] = Secret{}
 	}
 
-	// The node expands ${name} for each of those secrets, but in a request that text is meant literally.
 	requested.Env = slices.Clone(requested.Env)
 	for at, e := range requested.Env {
 		requested.Env[at].Value = escapeForNode(e.Value, secrets)

@@ -157,12 +157,13 @@ func (n *Node) WaitingHardware() *WaitingHardware {
 // HasWaitingHardware reports whether any of the node's offers are waiting to be accepted.
 func (n *Node) HasWaitingHardware() bool { return n.Offers != nil && len(n.Offers.Waiting) > 0 }
 
-// DescribeOffers returns a description of each offer that says something new.
+// DescribeOffers returns a description of each offer, except for those that another offer implies.
 func DescribeOffers(offers []Offer) (descriptions []string) {
 	for _, o := range offers {
-		// That a share is for a workspace already implies all of its members.
+		// "share data for all users" adds nothing to "share data for lab".
+		forAllUsers := o.Kind == OfferShareUser && o.User == ""
 		isForWorkspace := func(other Offer) bool { return other.Kind == OfferShare && other.Name == o.Name }
-		if o.Kind == OfferShareUser && o.User == "" && slices.ContainsFunc(offers, isForWorkspace) {
+		if forAllUsers && slices.ContainsFunc(offers, isForWorkspace) {
 			continue
 		}
 

@@ -66,7 +66,7 @@ type VolumeReport struct {
 	// unneeded files. IsEmpty is also set if no files are left.
 	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
 	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
-	// Outputs says what became of the files that a job wrote. If it's set, only ID is set too.
+	// Outputs says what became of the files that a job wrote. A report with Outputs sets no other field but ID.
 	Outputs *Outputs `json:"outputs,omitempty" cbor:"1300,keyasint,omitempty"`
 	// Found describes a volume that predates a cluster restore, so the cluster may not know about it.
 	Found *VolumeLabel `json:"found,omitempty" cbor:"630,keyasint,omitempty"`

@@ -38,8 +38,8 @@ type NodeService interface {
 	// ReadBlob returns part of an image blob, starting at offset. It fails with CodeNotFound if the node doesn't have
 	// the blob.
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)
-	// Pulling returns the progress of a run's image pull, or false if no pull is in progress. Given the
-	// SaveInstruction.Name of a save instead of a run, it returns the bytes saved so far in DoneBytes.
+	// Pulling returns the progress of a run's image pull, or false if no pull is in progress. run can also be the
+	// SaveInstruction.Name of an image that's being saved. DoneBytes is then the number of bytes saved so far.
 	Pulling(run string) (oci.PullProgress, bool)
 
 	// StoreUpload stores the archive of a user's upload on the node. uploader comes from UploaderID.
@@ -113,8 +113,9 @@ type Stream interface {
 	CloseWrite() error
 }
 
-// These paths ask NodeService.CopyFrom for a job's results, which include the outputs of a running job. The archive
-// must be passed through archive.CopyResults, since it may start with a mark.
+// These paths ask NodeService.CopyFrom for a job's results. For a running job, that includes the files that would
+// become results if it ended now. The archive may start with a header that says which files are private, so it must be
+// passed through archive.CopyResults.
 const (
 	AllResults = ""
 	// DeclaredResults allows the node to skip the files that berth collected by itself.

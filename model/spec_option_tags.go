@@ -46,31 +46,37 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 	byType := map[reflect.Type][]Option{}
 	for _, layer := range layers {
 		t := reflect.TypeOf(layer)
-		for i := range t.NumField() {
-			tag := t.Field(i).Tag
-			name, _, _ := strings.Cut(tag.Get("json"), ",")
-			o := Option{
-				Name:   name,
-				Flag:   tag.Get("flag"),
-				Unit:   tag.Get("unit"),
-				Help:   tag.Get("doc"),
-				Zero:   tag.Get("zero"),
-				see:    tag.Get("see"),
-				in:     tag.Get("in"),
-				change: tag.Get("change"),
-			}
-
-			if words := tag.Get("enum"); words != "" {
-				o.Words = strings.Split(words, ",")
-			}
-
-			// A missing tag fails to parse, which leaves the bound at 0.
-			o.least, _ = strconv.ParseInt(tag.Get("least"), 10, 64)
-			o.most, _ = strconv.ParseInt(tag.Get("most"), 10, 64)
-			byType[t] = append(byType[t], o)
-		}
+		byType[t] = optionsOfType(t)
 	}
 	return byType
+}
+
+// optionsOfType returns an Option for each field of a struct type, in order.
+func optionsOfType(t reflect.Type) (options []Option) {
+	for i := range t.NumField() {
+		tag := t.Field(i).Tag
+		name, _, _ := strings.Cut(tag.Get("json"), ",")
+		o := Option{
+			Name:   name,
+			Flag:   tag.Get("flag"),
+			Unit:   tag.Get("unit"),
+			Help:   tag.Get("doc"),
+			Zero:   tag.Get("zero"),
+			see:    tag.Get("see"),
+			in:     tag.Get("in"),
+			change: tag.Get("change"),
+		}
+
+		if words := tag.Get("enum"); words != "" {
+			o.Words = strings.Split(words, ",")
+		}
+
+		// A missing tag fails to parse, which leaves the bound at 0.
+		o.least, _ = strconv.ParseInt(tag.Get("least"), 10, 64)
+		o.most, _ = strconv.ParseInt(tag.Get("most"), 10, 64)
+		options = append(options, o)
+	}
+	return options
 }
 
 // OptionsOf returns the options that have a flag, including those in nested structs. layer must point to one of the

@@ -81,7 +81,8 @@ type Outputs struct {
 	HasCollected bool `json:"has_collected,omitempty" cbor:"1,keyasint,omitempty"`
 	// LeftOut names the largest outputs that aren't among the results, or is empty if there are none.
 	LeftOut string `json:"left_out,omitempty" cbor:"2,keyasint,omitempty" max:"message"`
-	// IsIncomplete is set if the user may want them, because she hasn't given them up by choosing other results.
+	// IsIncomplete is set if the user may want the outputs in LeftOut, and hasn't given them up by choosing other
+	// results.
 	IsIncomplete bool `json:"is_incomplete,omitempty" cbor:"3,keyasint,omitempty"`
 }
 

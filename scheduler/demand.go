@@ -19,7 +19,8 @@ type demand struct {
 	lastKind    fit.Hardware
 	lastMatches bool
 
-	// lastPart and lastGrant cache the latest argument and result of the grant method.
+	// lastPart and lastGrant cache the latest argument and result of the grant method, which fills in the default CPUs
+	// and memory that the run gets on a node.
 	lastPart  fit.GPUPart
 	lastGrant *model.Resources
 
@@ -52,7 +53,8 @@ func (d *demand) matches(info *gpu.Info) bool {
 
 	match, known := d.matchCache[kind]
 	if !known {
-		match = fit.CheckHardware(info, &d.request.Resources) == 0
+		mismatches := fit.CheckHardware(info, &d.request.Resources)
+		match = mismatches == 0
 		d.matchCache[kind] = match
 	}
 
@@ -91,7 +93,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 		return c
 	}
 
-	requirement := d.request.Requirement.on(n.info)
+	requirement := d.request.Requirement.on(n.info) // what the image needs from a GPU, or empty
 	d.freeDevices = d.freeDevices[:0]
 	for i := range n.devices {
 		info := &n.info.Devices[i]
@@ -100,6 +102,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 			continue
 		}
 
+		// A missing GPU may come back, so count it separately, unless one of its slices is counted in its place.
 		if info.Missing {
 			isSlice := info.Parent != ""
 			if !isSlice && !c.hasMatchingSlice(i, anySlice) {

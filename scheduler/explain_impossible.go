@@ -95,10 +95,10 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 // explainCapacity returns the reason for a run that needs more of f's resource than any candidate has. name is how the
 // message refers to the nodes.
 func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candidates []candidate) *Reason {
-	c := slices.MaxFunc(candidates, func(a, b candidate) int {
+	best := slices.MaxFunc(candidates, func(a, b candidate) int {
 		return cmp.Compare(f.capacityOf(a), f.capacityOf(b))
 	})
-	largest := f.capacityOf(c)
+	largest := f.capacityOf(best)
 
 	// kindFilter's resource is the GPUs of the requested kind.
 	if f == kindFilter {
@@ -125,9 +125,9 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))
 	}
 
-	needs, most := formatPair(f, f.requested(c), largest)
-	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.cpuOnlyText(), most)
-	if c.node.withholdsFrom(d) { // a CPU-only run on a node with GPUs
+	needs, most := formatPair(f, f.requested(best), largest)
+	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, best.cpuOnlyText(), most)
+	if best.node.withholdsFrom(d) { // a CPU-only run on a node with GPUs
 		text += fmt.Sprintf(
 			"; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent",
 			f.flag)
@@ -238,6 +238,7 @@ func (d *demand) maxRunsOn(n *nodeState) int {
 		return 0
 	}
 
+	// The scarcest resource decides. MaxInt32 stands for "unlimited", and is small enough not to overflow below.
 	runs := int64(math.MaxInt32)
 	for _, f := range []*filter{kindFilter, cpuFilter, memoryFilter, storageFilter} {
 		capacity := min(f.capacityOf(c), math.MaxInt32)

@@ -12,13 +12,14 @@ import (
 )
 
 // filter is one condition that a node must meet to take a run. It's checked against a candidate, which pairs a node
-// with the run's demand. A filter answers two questions, each from the first of the listed fields that it sets:
+// with the run's demand. A filter answers two questions:
 //
-//	Does the node meet the condition now (passes)?  problems, available, isPossible
-//	Would it if it were idle (canEverPass)?         capacity, isPossible; the answer is yes if neither is set
+//   - Does the node meet the condition now? The passes method uses problems if that's set, or else available, or else
+//     isPossible.
+//   - Would the node meet it if it were idle? The canEverPass method uses capacity if that's set, or else isPossible.
+//     If neither is set, the answer is yes.
 //
-// For example, cpuFilter answers the first from problems and the second from capacity. It still sets available, so that
-// messages can say how much is missing.
+// A filter that sets problems can still set available, so that messages can say how much is missing.
 type filter struct {
 	// code is the reason code for runs that wait because of this filter.
 	code Code

@@ -22,8 +22,10 @@ import (
 // imageRequirement is what a run's image needs from a GPU. The zero value rules nothing out.
 type imageRequirement struct {
 	image string // as the user wrote it
-	// known applies to all nodes. If it's empty, each node's own report about the digest applies to that node.
-	known  cudaversion.Requirement
+	// known is the requirement from a source that counts for all nodes: a server, or the node that refused the run. If
+	// it's empty, each node's own report about the image applies to that node.
+	known cudaversion.Requirement
+	// digest identifies the image. It's empty if no node has reported a requirement for the image.
 	digest string
 }
 
@@ -53,7 +55,7 @@ func imageRequirementOf(view state.View, spec *model.RunSpec, resources *model.R
 
 // learnFromRefusal takes the requirement from the node that refused the instance's previous run, if one did.
 func (r *imageRequirement) learnFromRefusal(view state.View, run *model.Run) {
-	if r.digest == "" || r.known != "" {
+	if !r.dependsOnNode() {
 		return
 	}
 
@@ -68,11 +70,14 @@ func (r *imageRequirement) learnFromRefusal(view state.View, run *model.Run) {
 
 // on returns the requirement that applies to a node's GPUs.
 func (r *imageRequirement) on(node *NodeInfo) cudaversion.Requirement {
-	if r.digest == "" || r.known != "" {
-		return r.known
+	if r.dependsOnNode() {
+		return findRequirement(node.Images, r.digest)
 	}
-	return findRequirement(node.Images, r.digest)
+	return r.known
 }
+
+// dependsOnNode reports whether only workers have reported a requirement, so that each has to be asked separately.
+func (r *imageRequirement) dependsOnNode() bool { return r.digest != "" && r.known == "" }
 
 // findRequirement returns the requirement of the image with this digest, or "" if it isn't in the list.
 func findRequirement(images []model.NodeImage, digest string) cudaversion.Requirement {
@@ -124,8 +129,8 @@ func explainIncompatible(candidates []candidate) *Reason {
 	}
 }
 
-// withCompatibleNodes adds to a reason from explainIncompatible the nodes that could take the run, if it didn't select
-// other ones.
+// withCompatibleNodes extends a reason from explainIncompatible with the names of the nodes that could take the run,
+// but that the run's node selector (--on) leaves out.
 func withCompatibleNodes(reason *Reason, nodes []nodeState, d *demand) *Reason {
 	unrestricted := *d
 	unrestricted.ignoresRule = true

@@ -56,7 +56,8 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n))
 
-	// Kept is how much of the GPU part is still set aside, given the active runs. The remainder counts as used.
+	// Of the capacity that the node sets aside for GPU runs (GPUPart), work out how much the active runs leave for
+	// future ones. The remainder counts as used.
 	active := state.ActiveResources(view, n.ID)
 	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
 	node.UsedOfGPUPart = node.GPUPart.Total.Minus(kept)

@@ -58,6 +58,7 @@ func explainOnAllowedNodes(
 		return withCompatibleNodes(reason, nodes, d)
 	}
 
+	// If the run would fit without the node rule, it's the rule that is in the way.
 	unrestricted := *d
 	unrestricted.ignoresRule = true
 	if check(nodes, &unrestricted, "the cluster") == nil {

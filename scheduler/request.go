@@ -97,8 +97,9 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 
 	r = r.withVolume(view, inst, now)
 
-	// If the instance's volume is on a node but the run doesn't need it, a restarting job is leaving it behind.
-	if r.Node != "" && state.VolumeOf(view, run) == nil {
+	// A job that fails over to another node may leave its volume behind. VolumeOf returns nil for such a run.
+	volumeIsOnNode := r.Node != ""
+	if volumeIsOnNode && state.VolumeOf(view, run) == nil {
 		return r.withFailover()
 	}
 	return r

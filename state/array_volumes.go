@@ -35,8 +35,8 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 		detached.TrimIndex = t.index // a nonzero index asks the node to trim
 	}
 
-	// With the "delete" storage policy, only the results of a successful task are kept. That would lose any outputs that
-	// berth left out of the results, so such a task is kept like any other.
+	// With the "delete" storage policy, a successful task keeps only its results. The exception is a task that wrote
+	// files that berth left out of the results (Outputs.IsIncomplete). Those would be lost, so its volume stays.
 	if succeeded && array.StoragePolicy == "delete" && !v.Outputs.IsIncomplete {
 		detached.AwaitsMember = false
 		detached.Policy = "delete"
@@ -111,9 +111,9 @@ func (t volumeRules) applyTrim(v *model.Volume, report *model.VolumeReport) {
 
 	trimmed := *v
 	trimmed.TrimIndex = 0
-	trimmed.IdleMiB = cmp.Or(report.IdleMiB, trimmed.IdleMiB)
+	trimmed.IdleMiB = cmp.Or(report.IdleMiB, trimmed.IdleMiB) // the disk space that the volume takes up now
 	if deletesData(v) {
-		trimmed.Outputs.LeftOut = ""
+		trimmed.Outputs.LeftOut = "" // the files that weren't among the results are gone now
 	}
 	t.put(&trimmed)
 

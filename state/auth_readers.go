@@ -35,8 +35,9 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	return nil
 }
 
-// CanReadCollected reports whether the caller can read the results of an instance or volume that berth collected by
-// itself, and the names of the files that it left out. Nobody chose those files, so they may hold anything.
+// CanReadCollected reports whether the caller can read the "collected" results of an instance or volume, and the names
+// of the files that were left out of them. Collected results are files that berth picked from a job's working
+// directory. No user chose them, so they may hold anything, and are shared only if the owner has opted in.
 func (v View) CanReadCollected(by Caller, x model.Owned) bool {
 	if checkOwner(v, by, x) == nil {
 		return true
@@ -86,8 +87,9 @@ func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)
 }
 
-// isSharedByOwner reports whether a command that sets an instance's ResultsAccess is its owner's decision to share. Code
-// in one of her containers can't decide that for her.
+// isSharedByOwner reports whether inst's results are shared with the workspace, and the current command comes from the
+// owner in person. Code in one of the owner's containers can't make that decision for them.
 func (t *entryTx) isSharedByOwner(inst *model.Instance) bool {
-	return inst.ResultsAccess == model.ResultsMembers && t.env.Principal == inst.Owner && t.env.Run == ""
+	fromContainer := t.env.Run != ""
+	return inst.ResultsAccess == model.ResultsMembers && t.env.Principal == inst.Owner && !fromContainer
 }

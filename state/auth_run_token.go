@@ -84,6 +84,7 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 		return model.Errorf(model.CodeUnauthorized, "this run's token is no longer valid")
 	}
 
+	// Every valid token can call services. Only one with the jobs level can also manage child jobs.
 	if _, ok := cmd.(*WakeService); ok {
 		return nil
 	}
@@ -115,7 +116,8 @@ func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 		parent = x.SavedBy
 	}
 
-	if o := x.Ownership(); parent != by.Instance || o.Owner != by.Principal {
+	o := x.Ownership()
+	if parent != by.Instance || o.Owner != by.Principal {
 		return model.InsideError("access " + o.Object)
 	}
 	return nil
@@ -271,7 +273,9 @@ func (v View) CheckImageReplacement(by Caller, stored string) error {
 
 	// All tasks of an array run the same code, so if they could replace each other's images, each would end up using
 	// the one that was saved last. Setup images are exempt: they're named after their job, and any task can evict them.
-	if old.Setup == nil && old.SavedInScope != v.NameScope(by.Run, "") {
+	isSetupImage := old.Setup != nil
+	savedByOtherTask := old.SavedInScope != v.NameScope(by.Run, "")
+	if savedByOtherTask && !isSetupImage {
 		return model.Errorf(model.CodeDenied,
 			"can't replace image %s: another task or rank of this job saved it", name).
 			Advise("Choose a name that's unique to this task or rank")

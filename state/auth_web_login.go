@@ -35,7 +35,10 @@ func (v View) HasPublicWebApps(inst *model.Instance) bool {
 	if inst.Spec.WebAccess != model.WebPublic || v.Cluster().RequiresLogin {
 		return false
 	}
-	return shareClosedTo(v, "" /* anybody */, inst) == ""
+
+	// A public web app would expose the shares that the instance mounts, so none of them may be limited to some users.
+	limitedShare := shareClosedTo(v, "" /* anybody */, inst)
+	return limitedShare == ""
 }
 
 // describePublishedPorts returns a notice that lists the instances whose active runs have published ports, or "" if

@@ -69,7 +69,8 @@ type backupFailure struct {
 	Latest  model.TransferFailure `cbor:"2,keyasint"`
 	// FullNode is the ID of the backup node that had no space for an instance's volume, if that was the cause.
 	FullNode string `cbor:"3,keyasint,omitempty"`
-	// Evicts is set while collected results have to leave space for the subject.
+	// Evicts says which backups of collected results are kept off a node to leave space for the subject, if any (see
+	// backup_collected.go).
 	Evicts eviction `cbor:"4,keyasint,omitzero"`
 }
 

@@ -7,18 +7,19 @@ import (
 	"berth/state/memdb"
 )
 
-// Nobody asked for the results that berth collects by itself (Backup.IsCollected), so their backups give way first.
-// They have the smallest quota (see quotaOf), and are evicted when another backup doesn't fit on its target.
+// Collected results are files that berth picked from a job's working directory by itself. Nobody asked for them, so
+// their backups (Backup.IsCollected) are the least important. They have the smallest quota (see quotaOf), and are
+// evicted when another backup doesn't fit on its target, which is the node or bucket that stores it.
 
-// eviction says whose collected results have to make space on a node.
+// eviction selects the backups of collected results that have to make space on a node. The zero value selects none.
 type eviction struct {
 	Node string `cbor:"1,keyasint,omitempty"`
-	// Owner is empty if everyone's have to.
+	// Owner limits the eviction to one user's backups. If it's empty, the eviction covers all users.
 	Owner string `cbor:"2,keyasint,omitempty"`
 }
 
-// evictionFor returns the collected results that make space for b on a target. Only the volume of an instance is
-// important enough to displace those of other users.
+// evictionFor returns the eviction that can make space for b on a target. Only the backup of an instance's volume is
+// important enough to displace the backups of other users.
 func evictionFor(b *model.Backup, target string) eviction {
 	switch {
 	case b.IsCollected, target == bucketBackupTarget:
@@ -30,8 +31,8 @@ func evictionFor(b *model.Backup, target string) eviction {
 	}
 }
 
-// candidates returns the backups that the eviction deletes. A backup whose original is out of reach may be the only
-// copy, so it stays.
+// candidates returns the backups that the eviction deletes. If the volume with the original files is gone or out of
+// reach, the backup may be the only copy, so it stays.
 func (e eviction) candidates(in memdb.Reader) iter.Seq[*model.Backup] {
 	all := backups.Scan(in, "collected", e.Node)
 	if e.Owner != "" {
@@ -54,10 +55,12 @@ func (t *entryTx) evictCollected(failed *model.Backup) {
 	}
 
 	updated := *failure
-	updated.Evicts = e
+	updated.Evicts = e // keeps the evicted backups from being made again right away (see isEvicted)
 	for b := range e.candidates(t) {
 		t.deleteBackup(b)
-		updated.FullNode = "" // the backups of running jobs stay, unless the next try fails too
+
+		// FullNode would evict the backups of running jobs too. Spare those, unless the next try also fails.
+		updated.FullNode = ""
 	}
 	backupFailures.Put(t, &updated)
 }

@@ -123,8 +123,10 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	for _, v := range gangVolumes {
 		s := FindSource(p.in, v.Subject(), p.now)
 		last := LastBackup(p.in, v.ID)
-		// Only the volume of a running job is ever due, so a zero time means that the gang isn't running.
-		if s == nil || (volumeKind{}).dueAt(p.in, s, nil).IsZero() {
+
+		// A job's volume is only ever due for a backup while the job is running.
+		running := s != nil && !(volumeKind{}).dueAt(p.in, s, nil).IsZero()
+		if !running {
 			plan = gangPlan{}
 			break
 		}
@@ -153,7 +155,8 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 	}
 
 	// Once the job has succeeded and its results are backed up, there's nothing left to resume.
-	if HasChangedSince(v, b) && hasSucceededOn(in, v) && BackupToRead(in, ResultsOf(v.ID)) != nil {
+	outdated := HasChangedSince(v, b)
+	if outdated && hasSucceededOn(in, v) && BackupToRead(in, ResultsOf(v.ID)) != nil {
 		return true
 	}
 
@@ -255,6 +258,7 @@ func (t volumeRules) resume(run *model.Run) {
 	ranks := gangRanks(t, job)
 	lostNode := nodeName(t, instanceVolume(t, run).Node)
 
+	// The set has one backup for each rank, in the same order as ranks.
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst := *instances.Get(t, "id", ranks[i].ID)
 		old := volumes.Get(t, "id", ranks[i].Volume)

@@ -116,12 +116,12 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 
 	name := imageNames.Get(in, "id", link.Reference)
 	mib := link.Bytes >> 20
-	_, shown := oci.CutScope(name.Reference)
+	_, unscopedName := oci.CutScope(name.Reference)
 	s := &Source{
 		Workspace: name.Workspace,
 		Owner:     ownerOfImage(name),
-		Name:      shown,
-		SizeMiB:   mib + 1,
+		Name:      unscopedName,
+		SizeMiB:   mib + 1, // an upper bound, because mib was rounded down
 		slots:     1 + mib/mibPerSlot,
 		changedAt: name.UpdatedAt,
 	}

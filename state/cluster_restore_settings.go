@@ -49,10 +49,11 @@ func (t restorer) keepSafeSettings(present View) {
 // mergeVolume postpones the deletion of a volume that's detached in the snapshot, if a user has since attached it or
 // chosen to keep it. Otherwise the snapshot's policy would delete data that the user still wants. current may be nil.
 func (t restorer) mergeVolume(old, current *model.Volume) {
-	if current == nil || current.Purging || current.Job != "" {
+	if current == nil || current.Purging {
 		return
 	}
-	if !old.Detached || old.Purging {
+	stillExpiresWithJob := current.Job != ""
+	if stillExpiresWithJob || !old.Detached || old.Purging {
 		return
 	}
 
@@ -96,10 +97,10 @@ func (t restorer) mergeWorkspaceMembers(present View, w *model.Workspace) {
 	for currentMember := range present.Members(w.ID) {
 		restored := t.workspaces.copyMember(w, currentMember.User)
 
-		// A member who has no role ("") in the present state keeps the snapshot's. firstAmong picks the role that's
-		// listed first, and they're listed in order of increasing rights.
+		// A member who has no role ("") in the present state keeps the role from the snapshot.
 		currentRole := cmp.Or(currentMember.Role, restored.Role)
-		role := firstAmong(restored.Role, currentRole, "", model.RoleMember, model.RoleAdmin)
+		leastRightsFirst := []model.Role{"", model.RoleMember, model.RoleAdmin}
+		role := firstAmong(restored.Role, currentRole, leastRightsFirst...)
 		newlyBlocked := currentMember.Blocked && !restored.Blocked
 		if role != restored.Role || newlyBlocked {
 			restored.Role = role
@@ -152,7 +153,8 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	merged := *old
 	merged.Spec.WebAccess = firstAmong(merged.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
 	merged.ResultsAccess = firstAmong(merged.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
-	merged.SharesCollected = merged.SharesCollected && current.SharesCollected && merged.ResultsAccess == model.ResultsMembers
+	resultsShared := merged.ResultsAccess == model.ResultsMembers
+	merged.SharesCollected = resultsShared && merged.SharesCollected && current.SharesCollected
 	merged.WebUsers = slices.DeleteFunc(slices.Clone(merged.WebUsers), func(user string) bool {
 		return !slices.Contains(current.WebUsers, user)
 	})

@@ -26,11 +26,10 @@ const (
 	auditOther auditClass = "other"
 )
 
-// These are the daily limits: how many rejected commands (dailyRefusalRecords) and accepted commands (dailyChangeRecords) get an
-// audit record of their own. They apply per caller, class and UTC day.
+// These limit how many commands get an audit record of their own, per caller, class and UTC day.
 const (
-	dailyRefusalRecords = 100
-	dailyChangeRecords  = 1000
+	dailyRefusalRecords = 100  // for rejected commands
+	dailyChangeRecords  = 1000 // for accepted commands
 )
 
 // auditCount counts a caller's commands of one class on one day. Only the most recent day is stored.

@@ -91,7 +91,8 @@ func (t runRules) advanceGangs(node string) {
 
 // advanceGang moves a run's gang to the stage of waiting that matches the readiness of its ranks.
 func (t runRules) advanceGang(run *model.Run) {
-	// Find the readiness of the slowest and the fastest rank, and whether any rank is still waiting for its volume.
+	// Find the readiness of the slowest and the fastest rank, and whether any rank is still waiting for its volume or
+	// pulling its image.
 	slowest := rankStarted
 	fastest := rankUnprepared
 	lacksVolume := false
@@ -119,8 +120,9 @@ func (t runRules) advanceGang(run *model.Run) {
 
 	wait := nextGangWait(run.GangWait, slowest, fastest, lacksVolume)
 
-	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours. So can
-	// a pull, after which the timeout starts over. The rank's node fails a pull that makes no progress.
+	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours. Pulling
+	// an image can take as long, so a pull clears the deadline, and the timeout starts over afterward. A stalled pull
+	// can't hold up the gang forever, because its node fails it.
 	deadline := run.GangDeadline
 	anyRankReady := fastest > rankUnprepared
 	if wait == "" || pulling {

@@ -25,6 +25,7 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		return false
 	}
 
+	// A run that never started can't have caused the fault, so it doesn't add to the count.
 	counts := failureCounts{restarts: ended.Restarts, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
 	if hasStarted(ended) {
 		counts.gpuFailures++

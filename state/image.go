@@ -75,8 +75,9 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 	publishing := c.Owner == "" && !fromContainer && len(c.Images) == 1 &&
 		t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
 	if !publishing {
-		name := &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}
-		if err := checkOwner(t, t.env.Caller, name); err != nil {
+		// checkOwner needs an object, so describe the names with a stand-in that has their scope.
+		standIn := &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}
+		if err := checkOwner(t, t.env.Caller, standIn); err != nil {
 			return err
 		}
 	}

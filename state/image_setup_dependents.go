@@ -7,10 +7,13 @@ import (
 	"berth/state/memdb"
 )
 
-// A setup's dependents are the instances that were created with the image that it has yet to build.
+// A setup job runs the setup commands in berth.yaml, and its result is saved as an image (see image_setup_job.go). Its
+// "dependents" are the instances that were created with that image before it existed. They wait until they're "pinned"
+// to the image, which means that they get its digest.
 
-// isSetupFor reports whether job, which may be nil, is a setup whose image dependent can trust. A setup's report can
-// lie about its inputs, so both must come from the same submitter: the same user, or the same instance of that user.
+// isSetupFor reports whether job, which may be nil, is the setup job that builds dependent's image, and can be trusted
+// to. A setup's code can lie about which files it used, so the job and the dependent must have the same submitter:
+// either the user in person, or the same one of the user's instances.
 func isSetupFor(job, dependent *model.Instance) bool {
 	if job == nil || !job.IsSetup() || job.Desired == model.DesiredDeleted {
 		return false
@@ -20,35 +23,37 @@ func isSetupFor(job, dependent *model.Instance) bool {
 	return sameSubmitter && job.SetupImageName() == dependent.Spec.Image
 }
 
-// bindSetup checks a new instance whose setup image has no digest. The image may have been saved since the server
-// looked for it. In that case, bindSetup pins inst, which the caller must write.
+// bindSetup checks that a new instance will get the setup image that it waits for, if any. It may pin inst, which the
+// caller must write.
 func (t instanceRules) bindSetup(inst *model.Instance) error {
-	id := inst.Spec.AwaitedSetup()
-	if id == "" || isSetupFor(instances.Get(t, "id", id), inst) {
+	jobID := inst.Spec.AwaitedSetup()
+	if jobID == "" || isSetupFor(instances.Get(t, "id", jobID), inst) {
 		return nil
 	}
 
+	// There's no job to wait for. It may have saved its image and been deleted since the server prepared this command.
 	scope := oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}
-	name := t.view().ImageName(scope.StoredName(inst.Spec.Image))
-	if name == nil || name.Setup == nil || !t.view().TrustsSetupImage(t.env.Caller, name) {
+	image := t.view().ImageName(scope.StoredName(inst.Spec.Image))
+	if image == nil || image.Setup == nil || !t.view().TrustsSetupImage(t.env.Caller, image) {
 		return model.ExpiredSetupError()
 	}
-	inst.Spec.ImageDigest = name.Digest
+	inst.Spec.ImageDigest = image.Digest
 	return nil
 }
 
-// TrustsSetupImage reports whether a caller can rely on one of its owner's setup images: it submitted the setup itself,
-// or it's an instance that's running the image.
-func (v View) TrustsSetupImage(by Caller, name *model.ImageName) bool {
-	if name.SavedBy == by.Instance {
+// TrustsSetupImage reports whether a caller submitted the setup that built an image, or is a container that's running
+// the image. It doesn't check who owns the image, so pass only images of the caller's user.
+func (v View) TrustsSetupImage(by Caller, image *model.ImageName) bool {
+	sameSubmitter := image.SavedBy == by.Instance // both are empty for the user in person
+	if sameSubmitter {
 		return true
 	}
 	run := v.Run(by.Run)
-	return run != nil && run.Spec.ImageDigest == name.Digest
+	return run != nil && run.Spec.ImageDigest == image.Digest
 }
 
-// pinSetupImage gives the digest to a dependent, its parts and their pending runs. The tasks that an array creates
-// later copy it from the array. dependencyRules.updateAll releases the runs after the command.
+// pinSetupImage gives the digest to a dependent, its tasks or ranks, and their pending runs. The tasks that an array
+// creates later copy it from the array. dependencyRules.updateAll queues the runs after the command.
 func (t instanceRules) pinSetupImage(dependent *model.Instance, digest string) {
 	for _, part := range storedParts(t, dependent) {
 		t.pinSetupImage(part, digest)
@@ -62,7 +67,8 @@ func (t instanceRules) pinSetupImage(dependent *model.Instance, digest string) {
 	t.put(withDigest(instances.Get(t, "id", dependent.ID), digest))
 }
 
-// explainSetup returns why a dependent's setup image isn't ready. The reason is empty if it needs none, or has it.
+// explainSetup returns why a dependent's setup image isn't ready. The reason is empty if the dependent isn't waiting
+// for one.
 func explainSetup(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
 	id := dependent.Spec.AwaitedSetup()
 	if id == "" {
@@ -102,7 +108,8 @@ func explainHopelessSetup(in memdb.Reader, dependent *model.Instance) (why messa
 		return message.Text{}, false
 	}
 
-	// A failed update may still start over. Any other partial build is saved first, so that the next try can use it.
+	// The run was unsuccessful, but the leader may still have to look at it. It then either saves the partial build for
+	// the next try, or has the job start over (see image_setup_update.go).
 	if hasPartialBuild(job, run) {
 		return message.Text{}, false
 	}

@@ -11,13 +11,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A setup job builds a setup image, which is named after the job's ID. So an instance can be created with that name
-// before the image exists. Until then it has no digest (RunSpec.AwaitedSetup), and it waits like any other dependent.
+// A setup job runs the setup commands in berth.yaml, and its container is then saved as a "setup image". The image is
+// named after the job's ID, so an instance can be created with that image before it exists. Such an instance has no
+// image digest yet (RunSpec.AwaitedSetup), and waits for the job as it would for a dependency.
 //
-// When the job's run succeeds, its reason becomes saving_image. The leader saves the image and proposes FinishSetup,
-// which names the image, pins the waiting instances to it and deletes the job, all in one log entry.
+// When the job's run succeeds, the job's reason becomes saving_image. The leader saves the image and proposes
+// FinishSetup, which names the image, gives its digest to the waiting instances and deletes the job, all in one log
+// entry.
 //
-// If the job ends in any other way, the waiting instances fail. They only outlast a failed save, which can be retried.
+// If the job's run doesn't succeed, the waiting instances fail. If only the save fails, they keep waiting, because the
+// save can be retried. For "updates" and "partial builds", see image_setup_update.go.
 
 // FinishSetup records the outcome of saving a setup job's image.
 type FinishSetup struct {
@@ -32,7 +35,7 @@ type FinishSetup struct {
 	// Failure says why the image couldn't be saved.
 	Failure string `cbor:"6,keyasint,omitempty"`
 
-	// StartOver is set if the run was an update that must be discarded.
+	// StartOver is set if the run updated an earlier image, but must be replaced with a clean build.
 	StartOver bool `cbor:"7,keyasint,omitempty"`
 }
 
@@ -52,7 +55,8 @@ func (c *FinishSetup) apply(t *entryTx) error {
 	if hasPartialBuild(job, t.latestRun(job)) {
 		t.instances.finishPartialBuild(job)
 
-		// The report of a failed run may be forged, so its image must never count as a result.
+		// What a failed run reports about itself may be forged. Clear the cache key, so that the image can serve as
+		// a starting point for the next try, but never as the result of a setup.
 		partial := c.Setup
 		partial.Key = ""
 		return c.nameImage(t, job, job.PartialImageName(), partial)
@@ -63,10 +67,7 @@ func (c *FinishSetup) apply(t *entryTx) error {
 	}
 
 	for _, dependent := range slices.Collect(instances.Scan(t, "setup", job.ID)) {
-		attached := dependent.Volume != "" || dependent.FromBackup != ""
-		hidden := model.KeepsVolume(dependent.Kind, attached) &&
-			slices.Contains(c.Setup.Observation.ChangedDirs, dependent.Spec.DataDir())
-		if isSetupFor(job, dependent) && !hidden {
+		if isSetupFor(job, dependent) && !volumeHidesSetup(dependent, &c.Setup) {
 			t.instances.pinSetupImage(dependent, c.Digest)
 		}
 	}
@@ -74,6 +75,14 @@ func (c *FinishSetup) apply(t *entryTx) error {
 	t.result.Object = job.ID
 	t.instances.delete(instances.Get(t, "id", job.ID), "deleted after its image was saved")
 	return nil
+}
+
+// volumeHidesSetup reports whether inst has a long-lived volume that's mounted over a directory that the setup changed.
+// Such an instance can't use the image, because the volume would hide the changes of later setups.
+func volumeHidesSetup(inst *model.Instance, setup *model.SetupImage) bool {
+	hasExistingFiles := inst.Volume != "" || inst.FromBackup != ""
+	longLived := model.KeepsVolume(inst.Kind, hasExistingFiles)
+	return longLived && slices.Contains(setup.Observation.ChangedDirs, inst.Spec.DataDir())
 }
 
 // nameImage records the image as if whoever submitted the job had saved it.
@@ -132,8 +141,8 @@ func (t instanceRules) failSave(job *model.Instance, why string) {
 		"image of "+job.Name+" wasn't saved: "+failed.SaveFailure)
 }
 
-// resumeSetup starts a setup job whose latest run has ended. Only the save can be retried, because the
-// name of an image must never change its meaning.
+// resumeSetup handles a request to start a setup job whose latest run has ended. It only retries the save. Running the
+// commands again could give the same image name different contents.
 func (t instanceRules) resumeSetup(job *model.Instance) error {
 	if !hasFinishedSetup(job, t.latestRun(job)) {
 		return model.Errorf(model.CodeConflict, "can't start %s: a setup only runs once", job.Name).
@@ -167,10 +176,11 @@ func needsSetup(inst *model.Instance) bool {
 	return inst.Spec.AwaitedSetup() != "" && !inst.IsPart() && !ended
 }
 
-// cancelUnneededSetup stops a setup once the last job that needed it has been canceled. A save goes on, because the
-// expensive part is over.
+// cancelUnneededSetup stops a setup once the last job that needed it has been canceled. A setup that's already being
+// saved is left alone, because the expensive part is over.
 //
-// Only a job's end leads here. `berth up --recreate` deletes a waiting instance just before it creates the next one.
+// It isn't called when an interactive instance stops waiting, because `berth up --recreate` deletes such an instance
+// just before it creates another that needs the same setup.
 func (t instanceRules) cancelUnneededSetup(id string) {
 	job := instances.Get(t, "id", id)
 	if job == nil || job.Desired != model.DesiredRunning || !t.isLive(job) {
@@ -184,8 +194,9 @@ func (t instanceRules) cancelUnneededSetup(id string) {
 	t.addNotice("also canceled " + job.Name + ", because nothing else needs that setup")
 }
 
-// isReplaceableSetup reports whether a new setup can take the name of old, although old hasn't finished. The name is
-// only there for others to join, which they may not want once old is stopping or has run its commands.
+// isReplaceableSetup reports whether a new setup can take the name of old, although old hasn't finished. A setup's name
+// only serves to find a build in progress and share it. Once old is stopping or has run its commands, a user may want a
+// new build instead.
 func isReplaceableSetup(old, setup *model.Instance) bool {
 	sameSubmitter := old.Parent == setup.Parent
 	ending := old.Desired == model.DesiredStopped || old.IsSavingImage()
@@ -193,8 +204,8 @@ func isReplaceableSetup(old, setup *model.Instance) bool {
 }
 
 // discardSetupVolume makes a setup job's next run start on a new volume, and returns the updated job. Otherwise the
-// commands would run among their own leftovers, and the report would miss what those were built from. It does nothing
-// for other instances.
+// commands could reuse files from the earlier run, and berth wouldn't see which uploaded files those were built from.
+// It does nothing for other instances.
 func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *model.Instance {
 	adoptsContainer := next.Volume != ""
 	old := volumes.Get(t, "id", job.Volume)
@@ -208,9 +219,9 @@ func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *m
 	return &fresh
 }
 
-// discardFailedSetupVolume deletes the volume of a setup job that has ended, unless its save can be retried, and returns
-// the updated job. The volume only holds a copy of the upload and what was installed, and each attempt to fix a setup
-// would leave gigabytes. The logs stay. It does nothing for other jobs.
+// discardFailedSetupVolume deletes the volume of a setup job that has ended, unless its save can be retried, and
+// returns the updated job. The volume only holds a copy of the upload and what was installed, and each attempt to fix a
+// setup would leave gigabytes. The logs stay. It does nothing for other jobs.
 func (t volumeRules) discardFailedSetupVolume(job *model.Instance) *model.Instance {
 	volume := volumes.Get(t, "id", job.Volume)
 	if !job.IsSetup() || volume == nil || hasFinishedSetup(job, t.latestRun(job)) {

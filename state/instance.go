@@ -139,7 +139,8 @@ func (c *StartInstance) start(t *entryTx) error {
 	if err != nil {
 		return err
 	}
-	if inst.IsSetup() && inst.Run != "" && !t.isLive(inst) {
+	hasRunEnded := inst.Run != "" && !t.isLive(inst)
+	if inst.IsSetup() && hasRunEnded {
 		return t.instances.resumeSetup(inst)
 	}
 	if err := t.instances.checkBudgetLeft(JobOf(t, inst)); err != nil {
@@ -252,7 +253,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	}
 
 	updated := withDigest(inst, digest)
-	if inst.NextRun != "" {
+	alreadyPromised := inst.NextRun != ""
+	if alreadyPromised {
 		t.result.Run = inst.NextRun
 		if updated.Spec.ImageDigest != inst.Spec.ImageDigest {
 			t.put(updated)
@@ -316,6 +318,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 		why = "stop " + why
 	}
 
+	// A setup job whose image is being saved has no run left to stop, so cancel the save instead.
 	if isSaving(inst, t.latestRun(inst)) {
 		t.instances.failSave(inst, "canceled by "+t.env.Principal)
 		return nil

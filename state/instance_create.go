@@ -36,7 +36,8 @@ type CreateInstance struct {
 	Budget   *int64           `cbor:"181,keyasint,omitempty"`
 	WebUsers []string         `cbor:"310,keyasint,omitempty"`
 
-	// SharesCollected is set if the caller chose Policies.ResultsAccess, rather than a default or a template.
+	// SharesCollected is set if the caller chose Policies.ResultsAccess, rather than a default or a template. Only then
+	// does sharing the results include the files that berth collects by itself.
 	SharesCollected bool `cbor:"1300,keyasint,omitempty"`
 	// HasDefaultFailover is set if the failover time in Policies is a default, and wasn't chosen by the user.
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
@@ -46,7 +47,7 @@ type CreateInstance struct {
 	// HasLauncher makes rank 0 the only rank that runs the job's command line.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
 
-	// Setup holds the keys of a setup job.
+	// Setup holds the cache keys of a setup job, which builds an image from the setup commands in berth.yaml.
 	Setup model.SetupBuild `cbor:"1210,keyasint,omitzero"`
 	// StartingImage is the setup image that a setup job should update, if any.
 	StartingImage string `cbor:"1211,keyasint,omitempty"`
@@ -122,7 +123,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 	inst.SharesCollected = c.SharesCollected && t.isSharedByOwner(inst)
 
-	// This can pin the image, which checkNewChild must see.
+	// bindSetup can set the image's digest, so it must run before checkNewChild checks the image.
 	if err := t.instances.bindSetup(inst); err != nil {
 		return err
 	}

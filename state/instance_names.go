@@ -80,7 +80,7 @@ func (t instanceRules) claimName(inst *model.Instance) (err error) {
 		return err
 	}
 
-	rankNames := namesUsedBy(inst, inst.Name)[1:]
+	rankNames := namesUsedBy(inst, inst.Name)[1:] // the first one is inst.Name, which is already free
 	for _, name := range rankNames {
 		if _, err := t.freeName(inst, name); err != nil {
 			return err
@@ -134,7 +134,8 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 			continue
 		}
 
-		// Submitting a job again is how users retry after a failed save, which leaves the old job waiting.
+		// A job keeps waiting if its setup image couldn't be saved. Users retry by submitting the job again, so the new
+		// job replaces the waiting one.
 		if !old.IsPart() && !old.IsEndedJob() && hasFailedSetup(t, old) {
 			t.stop(old, model.ReasonStopRequested, "replaced after its setup failed")
 			number = t.retireName(instances.Get(t, "id", old.ID))

@@ -11,7 +11,8 @@ import (
 // By default, a service that crashes goes to sleep, and the next request wakes it after a backoff. That way it heals
 // itself, but doesn't hold GPUs or spend money on a crash loop while nobody is calling it.
 
-// maxFailedStarts is how many runs in a row can fail before they're ready until the service stays off.
+// maxFailedStarts is the number of failed starts in a row after which a service stays off. A failed start is a run that
+// fails before it's ready for requests.
 //
 // A crash after the service was ready doesn't count, and only lengthens the backoff. Otherwise a caller could turn the
 // service off for everybody by repeating a request that crashes it.
@@ -29,12 +30,14 @@ func (t restarter) sleepAfterCrash(inst *model.Instance, ended *model.Run, polic
 	}
 
 	failedStarts := t.countFailedStarts(ended)
+	neverWorked := failedStarts == ended.Attempt // Attempt is the number of runs so far
 	switch {
-	case failedStarts == ended.Attempt:
-		// The service has never worked, so its command or settings are probably wrong, and a retry won't fix that.
+	case neverWorked:
+		// Leave the service off. Its command or settings are probably wrong, and a retry won't fix that.
 	case failedStarts >= maxFailedStarts:
 		t.giveUp(ended, fmt.Sprintf("%d starts in a row failed", maxFailedStarts))
 	default:
+		// Setting WakeAfter puts the service to sleep.
 		_, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
 		asleep := *ended
 		asleep.WakeAfter = t.at.Add(max(delay, failedStartDelays[failedStarts]))

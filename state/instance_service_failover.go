@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// A service with a failover time leaves a dead node by the rules in job_failover.go. Its volume holds someone's work,
-// though, and a job's can be made again. So a service differs in three ways:
+// A service with a failover time leaves a dead node by the rules in job_failover.go. But a service's volume holds
+// someone's work, while a job can recreate its files. So a service differs in three ways:
 //   - It leaves its volume only if the node is unreachable or removed. In all other cases, the volume can move along.
 //   - It needs a backup, and never starts over with an empty volume.
 //   - The old volume is kept for its owner, like one that was replaced by hand.
@@ -25,8 +25,8 @@ func isPendingServiceRun(run *model.Run) bool {
 	return run.Phase == model.PhasePending && run.Spec.IsService()
 }
 
-// strandedVolume returns the volume of a service with failover if its node is unreachable or removed, and otherwise
-// nil.
+// strandedVolume returns a run's volume if it's "stranded": it belongs to a service with failover, and its node is
+// unreachable or removed. Otherwise it returns nil.
 func strandedVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	if !run.Spec.IsService() {
 		return nil
@@ -78,6 +78,8 @@ func timeUntilVolumeIsUnused(in memdb.Reader, v *model.Volume) (wait time.Durati
 		return 0, false
 	}
 
+	// Unsettled holds the meters (billing records) of the runs that ended while their node was unreachable. The meter
+	// says how long the node lets the container continue without contact.
 	for meter := range billing.Unsettled.Scan(in, "id", v.Node) {
 		run := runs.Get(in, "id", meter.Run)
 		if run == nil || run.Volume != v.ID || run.Reason != model.ReasonAbandoned {
@@ -108,7 +110,7 @@ func describeStrandedService(in memdb.Reader, run *model.Run) string {
 		node, words.ExactTime(failoverDueAt(in, run)))
 }
 
-// soonFailover is how close a service's failover time must be for a request to be better off waiting than refused.
+// soonFailover is how close a service's failover time must be for requests to wait for it, instead of being refused.
 const soonFailover = 3 * time.Minute
 
 // isAboutToFailOver reports whether a pending service is waiting for nothing but its failover time, which is near.

@@ -19,8 +19,9 @@ import (
 // shared services compete for those names.
 //
 // Clients keep sending requests after a service is deleted, renamed or made private, and a colleague who took over its
-// names could read them. So the names are reserved for a while. Nobody else can share a name that was shared. A private
-// name blocks nobody: its reservation only keeps its owner's old clients from moving on to a shared service.
+// names could read those requests. So the names are reserved for their last owner for a while. If a name was shared,
+// nobody else can share a service under it. If it was private, others can use it, and the reservation only keeps the
+// owner's old clients from being routed to a colleague's service.
 const (
 	nameReservationTime = 30 * 24 * time.Hour
 	maxReservedNames    = 256 // per owner, so that nobody can evict someone else's reservations
@@ -50,7 +51,8 @@ func routedNames(inst *model.Instance) (keys []string) {
 	if !inst.IsNamesake {
 		keys = append(keys, hostKey(inst.Name))
 	}
-	add(pathKey(inst.Name), inst.IsShared() && inst.HasSharedName)
+	ownsSharedPath := inst.IsShared() && inst.HasSharedName // false if the path was taken (see claimServiceNames)
+	add(pathKey(inst.Name), ownsSharedPath)
 	for _, name := range inst.Spec.Models {
 		add(modelKey(name), inst.IsShared())
 	}
@@ -122,8 +124,8 @@ func (t instanceRules) transferReservedNames(old *model.Instance, newOwner strin
 	t.putReservedNames(w, reserved)
 }
 
-// disownReservedNames keeps a removed user's names reserved, but not for a later user with the same name. Her private
-// reservations are dropped, because the clients that they protect no longer have access.
+// disownReservedNames keeps a removed user's names reserved, but not for a later user with the same name. The user's
+// private reservations are dropped, because the clients that they protect no longer have access.
 func (t instanceRules) disownReservedNames(workspaceID, user string) {
 	w := t.workspace(workspaceID)
 

@@ -22,13 +22,13 @@ func (v View) ServiceOutage(inst *model.Instance, now time.Time) *model.Outage {
 		return nil
 	}
 
-	name := model.ShellWord(model.OwnedRef(inst.Owner, inst.Name))
+	name := model.ShellWord(model.OwnedRef(inst.Owner, inst.Name)) // for the commands in the advice
 	node := v.Node(run.Node)
 	ready := run.Phase == model.PhaseRunning
-	recovered := inst.IsSleeping() && !run.WakeAfter.After(now) // the next request starts it right away
+	backingOff := run.WakeAfter.After(now) // after a crash, the service doesn't start again until WakeAfter
 
 	switch {
-	case inst.IsSleeping() && recovered:
+	case inst.IsSleeping() && !backingOff:
 		return v.wakeOutage(inst, name, now)
 
 	case run.Phase.IsTerminal() && !inst.IsSleeping():
@@ -69,8 +69,8 @@ func (v View) ServiceOutage(inst *model.Instance, now time.Time) *model.Outage {
 	return nil
 }
 
-// isHeldUp reports whether a run is pending because the scheduler has found something in its way. Before that, every
-// run waits briefly for the scheduler, and a restart waits for its backoff and for the old container's GPUs.
+// isHeldUp reports whether a run is pending because the scheduler has found something in its way. Routine waits don't
+// count: every run waits briefly for the scheduler, and a restart waits for its backoff and for the old run's GPUs.
 func isHeldUp(run *model.Run) bool {
 	switch run.Reason {
 	case model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, model.ReasonRestartBackoff:

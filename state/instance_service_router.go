@@ -49,8 +49,9 @@ func (r ServiceRouter) ByModel(name string) (*model.Instance, error) {
 	})
 }
 
-// find returns the first service that has a name, whose reservation key is key. It fails if that would send requests
-// that were meant for the caller's own service to a colleague's, or if the name was lost with a removed user.
+// find returns the first of the caller's services for which hasName is true, or nil. key is the name's pathKey or
+// modelKey, under which it's reserved after a service gives it up. find fails if it would send requests that were meant
+// for the caller's own service to a colleague's, or if the name was lost with a removed user.
 func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*model.Instance, error) {
 	services := r.Services()
 	at := slices.IndexFunc(services, hasName)
@@ -82,8 +83,8 @@ func (r ServiceRouter) checkOwnerOfName(key string) error {
 	return nil
 }
 
-// predatesRelease reports whether the caller may be a client that was set up for a private name that its user has since
-// given up. A client whose API key was created after that can't be one.
+// predatesRelease reports whether the caller's user recently gave up a private service with this name, and the caller
+// may be a client that was set up for that service. A client with a newer API key can't be one.
 func (r ServiceRouter) predatesRelease(key string) bool {
 	key = privateKey(r.Caller.Principal, key)
 	for _, reserved := range r.View.Workspace(r.Workspace).ReservedNames {

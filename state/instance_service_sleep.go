@@ -33,7 +33,7 @@ func (c *SleepService) apply(t *entryTx) error {
 			Advise("To let requests wake it again: `berth start %s`", inst.Name)
 	}
 
-	// With the reason of an idle timeout, the node drains the service and nobody is notified.
+	// Use the same reason as an idle timeout, so that the node lets open requests finish and nobody is notified.
 	t.runs.stop(t.latestRun(inst), model.ReasonIdle, "put to sleep by "+t.env.Principal)
 	return nil
 }

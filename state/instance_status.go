@@ -17,7 +17,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return model.StatusStopped, "never_started", "never started"
 	case isSaving(inst, run):
 		return model.StatusPending, model.ReasonSavingImage, model.MessageSavingImage
-	case hasFinishedSetup(inst, run):
+	case hasFinishedSetup(inst, run): // a setup job is deleted once its image is saved, so the save must have failed
 		return model.StatusFailed, model.ReasonSaveFailed, "image wasn't saved: " + inst.SaveFailure
 	}
 

@@ -9,6 +9,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/process"
+	"berth/state/fit"
 	"berth/state/memdb"
 )
 
@@ -107,8 +108,9 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(successor)
 }
 
-// transferShares checks that the caller can use the shares of an instance that they're transferring, and removes from
-// successor those that are closed to its owner. Shares can't be changed later, so it could otherwise never start.
+// transferShares checks that the caller can use the shares of an instance that they're transferring. It also removes
+// from successor the shares that its owner isn't allowed to use. Shares can't be changed later, so successor could
+// otherwise never start.
 func (t instanceRules) transferShares(old, successor *model.Instance) error {
 	// The volume and the image may hold copies of a share's files.
 	if err := checkShareAccess(t, t.env.Caller, old); err != nil {
@@ -122,16 +124,24 @@ func (t instanceRules) transferShares(old, successor *model.Instance) error {
 
 	shares := SharesOf(t, successor.Workspace, successor.Owner, old.Spec.Shares)
 	successor.Spec.Shares = slices.DeleteFunc(slices.Clone(old.Spec.Shares), func(m model.ShareMount) bool {
-		closed := false
-		for node := range nodes.Scan(t, "id") {
-			if slices.ContainsFunc(shares.Allowed(node.Shares), func(s model.Share) bool { return s.Name == m.Name }) {
-				return false
-			}
-			closed = closed || shares.IsForOtherUsers(node.Shares, m.Name)
-		}
-		return closed
+		return isOnlyForOtherUsers(t, shares, m.Name)
 	})
 	return nil
+}
+
+// isOnlyForOtherUsers reports whether some node limits the named share to users other than the one in shares, and no
+// node lets that user mount it.
+func isOnlyForOtherUsers(in memdb.Reader, shares fit.Shares, name string) bool {
+	limited := false
+	for node := range nodes.Scan(in, "id") {
+		if slices.ContainsFunc(shares.Allowed(node.Shares), func(s model.Share) bool { return s.Name == name }) {
+			return false
+		}
+		if shares.IsForOtherUsers(node.Shares, name) {
+			limited = true
+		}
+	}
+	return limited
 }
 
 // mayHaveHadCallers reports whether inst is a service that others may rely on. Removing a user makes all of their
@@ -147,7 +157,8 @@ func (c *TransferInstance) replace(t *entryTx, old, successor *model.Instance) {
 	successor.Volume = old.Volume
 	successor.FromBackup = old.FromBackup
 	successor.Spec.Upload = old.Spec.Upload
-	if old.Code != nil {
+	uploadUnpacked := old.Code != nil
+	if uploadUnpacked {
 		// Drop the uploaded archive. It may contain files that the old owner has since deleted from the volume.
 		successor.Code = &model.Upload{}
 		successor.Spec.Upload = nil

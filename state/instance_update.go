@@ -76,15 +76,17 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	updated := c.merge(old, w)
 	changed := old.ChangedFields(updated)
 
-	// Setting the failover time or the access to the results to its current value turns a default into an explicit
-	// choice, although changed doesn't list it. If changed is empty, the function returns before it stores the instance,
-	// so store that choice now.
+	// For the failover time and the access to results, it matters whether the value is a default or the user's choice.
+	// Setting either one records a choice, even if the value stays the same.
 	updated.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if c.Policies.ResultsAccess != "" {
 		staysShared := old.SharesCollected && updated.ResultsAccess == model.ResultsMembers
 		updated.SharesCollected = staysShared || t.isSharedByOwner(updated)
 	}
-	choiceChanged := updated.HasDefaultFailover != old.HasDefaultFailover || updated.SharesCollected != old.SharesCollected
+
+	// If no value has changed, this function returns before it stores the instance, so store a new choice now.
+	choiceChanged := updated.HasDefaultFailover != old.HasDefaultFailover ||
+		updated.SharesCollected != old.SharesCollected
 	if choiceChanged && len(changed) == 0 {
 		t.instances.putWithParts(old, updated) // the parts are a job's tasks or ranks
 	}

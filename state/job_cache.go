@@ -48,8 +48,8 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	return v.cacheID(inst, run.Epoch.Incarnation)
 }
 
-// SetupCacheID returns the scope within which a new setup job shares starting images, or "" if it shares none. That's
-// the ID of the cache that any other job in its place would get.
+// SetupCacheID returns the ID of the cache that a new setup job would get if it were an ordinary job, or "" if it would
+// get none. A setup job can only build on the image of an earlier one that had the same ID (see image_setup_update.go).
 func (v View) SetupCacheID(job *model.Instance) string {
 	return v.cacheID(job, v.Cluster().Incarnation)
 }

@@ -178,7 +178,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
 		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
 	switch {
-	case failed.problem == "": // the job is itself blocked by a failed dependency
+	case failed.isBlockedItself():
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
 	case failed.command != "": // there is a command that fixes the job
 		remedy := withUniqueName(in, failed.job, failed.remedy(inst.Owner))
@@ -388,6 +388,7 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	after = cmp.Or(after, &noInstance)
 	changed := dependencyFactsOf(before) != dependencyFactsOf(after)
 
+	// If a job has stopped waiting for a setup, that setup may no longer be needed.
 	if before.Kind == model.KindJob && needsSetup(before) && !needsSetup(after) {
 		t.abandonedSetups.add(before.Spec.AwaitedSetup())
 	}

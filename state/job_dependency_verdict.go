@@ -26,6 +26,9 @@ type verdict struct {
 	command string
 }
 
+// isBlockedItself reports whether the dependency has failed only because one of the job's own dependencies has.
+func (v *verdict) isBlockedItself() bool { return v.State == model.DependencyFailed && v.problem == "" }
+
 // judgeDependency returns the current state of a dependency. A job's outcome is final once its latest run has finished,
 // because an automatic restart creates the next run in the same log entry that ends the previous one.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
@@ -37,7 +40,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 
 	result := func(state model.DependencyState, job *model.Instance, problem, command string) verdict {
 		d.State = state
-		return verdict{d, job, problem, command}
+		return verdict{Dependency: d, job: job, problem: problem, command: command}
 	}
 
 	needsSuccess := d.Condition == model.AfterOK
@@ -50,7 +53,8 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	}
 
 	ended, succeeded := resultOf(in, job)
-	if job.Attempts == 0 && job.JobArray == nil {
+	neverStarted := job.Attempts == 0 && job.JobArray == nil
+	if neverStarted {
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
 	}
 	if job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed {
@@ -146,8 +150,7 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 
 	// If the job is itself blocked by a failed dependency, pass its message down the chain unchanged. The message
 	// already names both the waiting job and the failed one.
-	blockedItself := failed.problem == ""
-	if blockedItself {
+	if failed.isBlockedItself() {
 		advice := ""
 		if run := runs.Get(in, "id", failed.job.Run); run != nil {
 			advice = run.Advice

@@ -112,7 +112,7 @@ func isPendingJobRerun(run *model.Run) bool {
 // was created for this job, or a service's volume that's stranded and has a backup. Any other volume may hold the only
 // copy of someone's work, so it is never left behind.
 func replaceableVolume(in memdb.Reader, run *model.Run) *model.Volume {
-	if v := instanceVolume(in, run); v != nil && v.Job != "" {
+	if v := instanceVolume(in, run); v != nil && v.Job != "" { // Job is set only on a volume created for a job
 		return v
 	}
 	if v := strandedVolume(in, run); v != nil && whyServiceCannotMove(in, v) == "" {

@@ -124,7 +124,7 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 	var firstExpiry time.Time
 	for job := range instances.Scan(t, "workspace", id) {
 		if jobDueAt(job).IsZero() {
-			continue
+			continue // not a finished job that's going to expire
 		}
 
 		notBefore := earliest(job.ExpiresAt, t.at.Add(model.PurgeWarning))

@@ -73,6 +73,9 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.Models {
 		t.runs.applyModelDetails(c.Node, &c.Models[i])
 	}
+
+	// A volume report describes either a job's output files or the volume itself. Apply the outputs before the runs,
+	// because the end of a job decides what happens to those files. The other volume reports come after the runs.
 	for i := range c.Volumes {
 		if c.Volumes[i].Outputs != nil {
 			t.volumes.applyOutputs(c.Node, &c.Volumes[i])

@@ -19,7 +19,8 @@ import (
 // The lists are in the nodes' configuration files, where the cluster can't edit them. So a removed user's name is
 // marked as stale instead, and grants nothing until no node lists it anymore.
 
-// SharesOf returns what decides on which nodes a user's instance can have its shares. owner is the instance's owner.
+// SharesOf returns an instance's share mounts together with its workspace and owner, for checking them against the
+// shares of a node.
 func SharesOf(in memdb.Reader, workspace, owner string, mounts []model.ShareMount) fit.Shares {
 	if len(mounts) == 0 {
 		return fit.Shares{}
@@ -27,8 +28,8 @@ func SharesOf(in memdb.Reader, workspace, owner string, mounts []model.ShareMoun
 	return fit.SharesOf(workspaces.Get(in, "id", workspace), NameInShares(in, owner), mounts)
 }
 
-// NameInShares returns the name to look for in a share's list of users. If the lists mean an earlier user with the same
-// name, it returns "", which no list has.
+// NameInShares returns the name to look for in a share's list of users. That's user, unless the name is stale because
+// shares still list a removed user who had it. In that case it returns "", which no list has.
 func NameInShares(in memdb.Reader, user string) string {
 	if removed := removedUsers.Get(in, "id", user, scopeCluster); removed != nil && removed.IsStaleInShares {
 		return ""
@@ -63,8 +64,9 @@ func (v View) CheckShareAccess(by Caller, inst *model.Instance) error {
 
 // shareClosedTo returns the name of a share that an instance can read but user can't, or "" if there is none.
 //
-// Nodes can list different users for the same share. Every node counts on which the instance has the share or could get
-// it, because a visitor can leave code behind for the next run, and the ranks of a gang can reach each other.
+// Nodes can list different users for the same share, so it checks every node where the instance has the share or could
+// get it. The current node isn't enough, because a visitor can leave code behind for the next run, and the ranks of a
+// gang can reach each other.
 func shareClosedTo(in memdb.Reader, user string, inst *model.Instance) string {
 	if len(inst.Spec.Shares) == 0 {
 		return ""
@@ -77,7 +79,8 @@ func shareClosedTo(in memdb.Reader, user string, inst *model.Instance) string {
 				continue
 			}
 
-			// After the owner has lost the share, the container keeps it until it has stopped.
+			// The instance can read the share if its owner is listed. It also can if the owner was listed when its
+			// container started, because the mount stays until the container has stopped.
 			if share.AllowsUser(owner) || isActiveOn(in, inst, node.ID) {
 				return share.Name
 			}
@@ -112,8 +115,8 @@ func (t nodeRules) revokeShares(node *model.Node, before []model.Share) {
 	current := node.ConfiguredShares()
 	limited := slices.DeleteFunc(slices.Clone(current), func(s model.Share) bool { return !s.IsLimited })
 
-	// A limited share that has been removed is closed to everybody. Its runs can't keep it, as they do with other
-	// shares, because there is no list anymore that says who may get into them.
+	// Treat a limited share that has been removed as one that lists nobody. Runs normally keep a removed share, but
+	// without its list, nothing would say who may get into them.
 	for _, share := range before {
 		remains := slices.ContainsFunc(current, func(s model.Share) bool { return s.Name == share.Name })
 		if share.IsLimited && !remains {

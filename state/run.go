@@ -284,7 +284,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	inst = t.volumes.discardSetupVolume(inst, run)
 
-	// However the run came about, it stays out of the queue until it has an image.
+	// Any new run, including an automatic restart, stays out of the queue while a setup job has yet to build its image.
 	if run.Spec.AwaitedSetup() != "" {
 		t.dependencies.hold(inst, run)
 	}

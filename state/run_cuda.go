@@ -11,11 +11,12 @@ import (
 	"berth/state/memdb"
 )
 
-// noteTooNewCUDA handles a report that one of a run's programs is too new for its GPUs. It returns the updated run, and
-// a report whose message also names the nodes that would do, which the run's own node doesn't know.
+// noteTooNewCUDA handles a report that one of a run's programs needs a newer CUDA version (r.NeedsCUDA) than its GPUs
+// support. It returns the updated run and report. The report's message gains a list of the nodes that support that
+// version, which the reporting node can't know.
 func (t runRules) noteTooNewCUDA(run *model.Run, r *model.RunReport) (*model.Run, *model.RunReport) {
 	if r.NeedsCUDA == 0 {
-		return run, r
+		return run, r // the report is about something else
 	}
 
 	if run.NeedsCUDA != r.NeedsCUDA {

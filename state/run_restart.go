@@ -152,8 +152,9 @@ func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
 // restartCounted creates a restart that counts toward max_restarts.
 func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
 	count, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
-	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay {
-		// The node was lost and this is the first restart in a row, so the next run isn't likely to fail. Start it now.
+	firstInRow := delay == model.MinRestartDelay
+	if ended.Phase == model.PhaseLost && firstInRow {
+		// The node was lost, and nothing suggests that the next run will fail too. Start it now.
 		delay = 0
 	}
 

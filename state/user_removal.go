@@ -320,11 +320,12 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 			continue
 		}
 
+		// Only a pending run is renamed. An active one is just flagged, because its budget is reserved under the old
+		// name.
+		active := run.Phase.IsActive()
 		updated := *run
-		updated.IsUserRemoved = run.Phase.IsActive()
-		if isPending := !run.Phase.IsActive(); isPending {
-			// Only a pending run is renamed. An active one is just flagged, because its budget is reserved under the
-			// old name.
+		updated.IsUserRemoved = active
+		if !active {
 			updated.User = former
 		}
 		r.runs.put(&updated)
@@ -394,7 +395,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	}
 
 	run := r.latestRun(old)
-	if isSaving(old, run) {
+	if isSaving(old, run) { // a setup job whose image is being saved has no run left to stop
 		r.instances.failSave(&retired, why)
 		return
 	}

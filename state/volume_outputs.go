@@ -2,8 +2,11 @@ package state
 
 import "berth/model"
 
-// applyOutputs records what a node has made of the files that a job wrote to its working directory. It has to run
-// before the report of the job's end, which decides what happens to those files.
+// A job's "outputs" are the files that it wrote to its working directory. The job's node adds some of them to the
+// results, and leaves out others. Volume.Outputs summarizes that.
+
+// applyOutputs stores a node's summary of the outputs on a volume. It has to run before the report of the job's end,
+// which decides whether the outputs that were left out are deleted.
 func (t volumeRules) applyOutputs(node string, r *model.VolumeReport) {
 	v := volumeOfFile(t, r.ID)
 	if v == nil || v.Node != node || v.Outputs == *r.Outputs {
@@ -15,13 +18,15 @@ func (t volumeRules) applyOutputs(node string, r *model.VolumeReport) {
 	t.put(&updated)
 }
 
-// deletesData reports whether trimming a finished task's volume deletes its data directory. The storage policy only
-// covers what the user chose not to keep. It doesn't cover outputs that berth left out of the results.
+// deletesData reports whether a node should delete the data directory, and keep only the results, when it frees space
+// on the volume of a finished array task. The "delete" storage policy asks for that. But the directory stays if it has
+// outputs that the user may want and that berth left out of the results (Outputs.IsIncomplete).
 func deletesData(v *model.Volume) bool {
 	return v.Policy == "delete" && !v.Outputs.IsIncomplete
 }
 
-// OutputsOf returns what became of the outputs on a volume. That's nothing while they can change.
+// OutputsOf returns the summary of the outputs on a volume. It returns the zero value if the files can still change,
+// because the volume belongs to an interactive instance or an active run is using it.
 func (v View) OutputsOf(volume *model.Volume) model.Outputs {
 	run := runUsingVolume(v, volume)
 	if isInteractive(v, volume) || (run != nil && run.Phase.IsActive()) {

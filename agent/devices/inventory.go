@@ -25,12 +25,13 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 		return nil, nil
 	}
 
-	load := m.driverLoadID()
-	m.tester.setDriver(load + "/" + inventory.DriverVersion) // suspends tests until resume, below
+	// Record which driver is in use, and the faults that it reports.
+	loadID := m.driverLoadID()
+	m.tester.setDriver(loadID + "/" + inventory.DriverVersion) // suspends tests until resume, below
 	m.inventory.Store(&inventory)
 	for _, d := range inventory.Devices {
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
-			h.SetDriver(inventory.Faults[d.UUID], load)
+			h.SetDriver(inventory.Faults[d.UUID], loadID)
 			h.Test.SetDriverVersion(inventory.DriverVersion)
 			h.SetType(d.Type)
 		})
@@ -61,7 +62,8 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	m.configured.Store(true)
 
 	// Forget the health of MIG devices that no longer exist.
-	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
+	isListed := func(device string) bool { return inventory.GPUIndex(device) >= 0 }
+	m.host.Checkpoint.RetainSlices(isListed)
 
 	report := model.Report{Devices: inventory}
 	for _, d := range inventory.Devices {
@@ -81,7 +83,9 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	isUsed := func(device string) bool { return slices.Contains(devices, device) }
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-		if d.Parent == "" && d.NUMANode >= 0 && slices.ContainsFunc(m.withMIGDevices(d.UUID), isUsed) {
+		wholeGPU := d.Parent == ""
+		nodeKnown := d.NUMANode >= 0
+		if wholeGPU && nodeKnown && slices.ContainsFunc(m.withMIGDevices(d.UUID), isUsed) {
 			nodes = append(nodes, d.NUMANode)
 		}
 	}
@@ -90,8 +94,8 @@ func (m *Manager) NUMANodes(devices []string) (nodes []int) {
 	return slices.Compact(nodes)
 }
 
-// CUDA returns what decides which CUDA programs and images run on each of the given devices. It leaves out devices that
-// the driver doesn't list.
+// CUDA returns the hardware and driver versions of the given devices, which determine the CUDA programs and images
+// that each can run. It leaves out devices that the driver doesn't list.
 func (m *Manager) CUDA(devices []model.DeviceAllocation) (gpus []cudaversion.GPU) {
 	inventory := m.inventory.Load()
 	for _, allocation := range devices {

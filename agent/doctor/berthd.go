@@ -32,23 +32,25 @@ func (e *checker) checkPlatform(ctx context.Context) (usable bool) {
 	if program == "" || e.inDaemon {
 		return true
 	}
+
+	// Try to run berthd, to find out whether the host's glibc is too old for it.
 	_, err := e.Run(ctx, program, "--help")
 	if err == nil {
 		return true
 	}
 
-	var needed []string
+	var neededVersions []string
 	for _, match := range glibcPattern.FindAllStringSubmatch(err.Error(), -1) {
-		needed = append(needed, match[1])
+		neededVersions = append(neededVersions, match[1])
 	}
-	if len(needed) == 0 {
+	if len(neededVersions) == 0 {
 		return true // the checks that run berthd report the error
 	}
 
 	installed, _ := e.Run(ctx, e.findProgram("getconf"), "GNU_LIBC_VERSION") // only improves the message
 	e.fail("platform", "upgrade to Debian 12, Ubuntu 22.04, RHEL 9 or later (the berth CLI works here)",
 		"this system is too old: berthd needs glibc %s, but it has %s",
-		slices.Max(needed), cmp.Or(installed, "an older one"))
+		slices.Max(neededVersions), cmp.Or(installed, "an older one"))
 	return false
 }
 
@@ -77,11 +79,12 @@ func (e *checker) checkWithBerthd(ctx context.Context) {
 		e.warn("firewall", "", "can't check the firewall's rules or the data directory: %v", err)
 	}
 
+	// If berthd can't start, drop the earlier results that only follow from that.
 	if slices.ContainsFunc(checks, preventsStart) {
 		e.checks = slices.DeleteFunc(e.checks, isSymptom)
 	}
 
-	// A running server has already reported its DNS problem.
+	// Add the new results, except under names that already have one. A running server may have reported "dns" already.
 	for _, c := range checks {
 		if !slices.ContainsFunc(e.checks, func(known model.Check) bool { return known.Name == c.Name }) {
 			e.checks = append(e.checks, c)
@@ -93,8 +96,9 @@ func preventsStart(c model.Check) bool {
 	return c.Status == model.CheckFail && (c.Name == "config" || c.Name == "data-dir")
 }
 
-// isSymptom reports whether a problem can follow from a bad config file or a missing data directory. Its fix would then
-// be wrong: it would start berthd in vain, or replace a disk that only isn't mounted.
+// isSymptom reports whether a problem could be caused by a bad config file or a missing data directory. The usual fix
+// for such a problem would mislead the operator into starting berthd in vain, or replacing a disk that's just
+// unmounted.
 func isSymptom(c model.Check) bool {
 	symptoms := []string{
 		"berthd", "unit", "containerd", "guard",

@@ -12,13 +12,16 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
+// This file looks for a better disk for berthd's data directory, so that the doctor can suggest moving it there.
+
 // localTypes are the filesystems that the doctor suggests for the data directory.
 var localTypes = []string{"ext4", "xfs", "btrfs", "zfs"}
 
 // plainPath matches the paths that can be put into a shell command and a config file without quoting.
 var plainPath = regexp.MustCompile(`^[\w/.-]+$`)
 
-// claimedDirs are the directories under which a disk was mounted for the system, one program or one user.
+// claimedDirs holds glob patterns. A disk that's mounted at or below a matching directory is taken to belong to the
+// system, to one program or to one user.
 var claimedDirs = []string{
 	"/boot/", "/etc/", "/home/*/", "/root/", "/snap/", "/tmp/", "/usr/",
 	"/var/cache/", "/var/lib/*/", "/var/log/", "/var/snap/", "/var/spool/", "/var/tmp/", "/var/www/",
@@ -37,7 +40,7 @@ func (e *checker) isClaimed(mountPoint string) bool {
 		}
 	}
 
-	// The new data directory itself must be unused, too.
+	// The disk is also claimed if another program has its data there, or if the suggested directory already has files.
 	patterns := []string{filepath.Join(dataDirOn(mountPoint), "*")}
 	for _, marker := range programMarkers {
 		patterns = append(patterns, filepath.Join(mountPoint, marker))
@@ -45,8 +48,9 @@ func (e *checker) isClaimed(mountPoint string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return len(e.glob(pattern)) > 0 })
 }
 
-// isShared reports whether a share overlaps the data directory that a disk would get, which berthd doesn't allow.
-func (e *checker) isShared(mountPoint string) bool {
+// overlapsShare reports whether the data directory to suggest on a disk would overlap a share, which is a host
+// directory that containers can mount. berthd doesn't allow such an overlap.
+func (e *checker) overlapsShare(mountPoint string) bool {
 	dir := dataDirOn(mountPoint) + "/"
 	for _, share := range e.ReadSettings().Shares {
 		shared := filepath.Clean(share.Path) + "/"
@@ -77,9 +81,9 @@ func (e *checker) findBiggerDisks(minFree uint64) []string {
 		// Leave out bind mounts, berth's own volumes, and the read-only images of snaps.
 		readOnly := slices.Contains(strings.Split(m.Options, ","), "ro")
 		isVolume := strings.Contains(m.Mountpoint, "/volumes/") || strings.HasPrefix(m.Mountpoint, "/run/")
-		isPart := m.Root != "/" && m.FSType != "btrfs"
+		isBindMount := m.Root != "/" && m.FSType != "btrfs" // on btrfs, a root other than "/" is usually a subvolume
 		suitable := slices.Contains(localTypes, m.FSType) && plainPath.MatchString(m.Mountpoint)
-		if !suitable || readOnly || isVolume || isPart || e.isClaimed(m.Mountpoint) {
+		if !suitable || readOnly || isVolume || isBindMount || e.isClaimed(m.Mountpoint) {
 			continue
 		}
 
@@ -99,7 +103,7 @@ func (e *checker) findBiggerDisks(minFree uint64) []string {
 func (e *checker) moveFix(minFree uint64, fallback string) string {
 	disks := e.findBiggerDisks(minFree)
 	for _, disk := range disks {
-		if !e.isShared(disk) {
+		if !e.overlapsShare(disk) {
 			return setCommand("data_dir", dataDirOn(disk)) + andRestart
 		}
 	}

@@ -140,7 +140,7 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 	e := &checker{Host: h, Options: o, inDaemon: true}
 	usable := e.checkPlatform(ctx)
 	if !usable && cost != Cheap {
-		return nil // report it only once
+		return nil // the call for the cheap checks reports the unusable platform, so don't repeat that
 	}
 
 	for _, check := range e.all() {

@@ -75,7 +75,8 @@ func (e *checker) checkForwarding(context.Context) {
 		return
 	}
 
-	if e.daemonPid() != 0 && e.exists("/proc/sys/net/ipv4/conf/"+e.Bridge) {
+	networkSetUp := e.daemonPid() != 0 && e.exists("/proc/sys/net/ipv4/conf/"+e.Bridge)
+	if networkSetUp {
 		e.warn("forwarding", "sysctl -w net.ipv4.ip_forward=1",
 			"something turned net.ipv4.ip_forward off, so containers have no network until berthd turns it back on "+
 				"(look for it in /etc/sysctl.conf and /etc/sysctl.d)")
@@ -124,7 +125,8 @@ func (e *checker) suggestDNSServer(ctx context.Context) {
 
 	for line := range strings.Lines(e.read("/proc/net/route")) {
 		fields := strings.Fields(line) // Iface Destination Gateway ...
-		if len(fields) < 3 || fields[1] != "00000000" {
+		isDefaultRoute := len(fields) >= 3 && fields[1] == "00000000"
+		if !isDefaultRoute {
 			continue
 		}
 

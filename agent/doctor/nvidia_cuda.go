@@ -13,16 +13,20 @@ import (
 // driverGuide explains how to install NVIDIA's own packages, for Debian, Ubuntu and Rocky Linux among others.
 const driverGuide = "https://docs.nvidia.com/datacenter/tesla/driver-installation-guide/"
 
-// CheckCUDA says which CUDA versions a node's GPUs can run, with one check for each generation that differs. It's part
-// of `berthd check-gpus`, so it never shows up in `berth status`. A node with an older driver still works.
+// CheckCUDA says which CUDA versions a node's GPUs can run. GPUs with the same result share one check.
+//
+// Only `berthd check-gpus` calls it. The results stay out of `berth status`, because a node with an older driver still
+// works.
 func CheckCUDA(inventory *gpu.Inventory) (checks []model.Check) {
 	indexes := map[model.Check][]string{} // the GPUs that each check applies to
-	total := 0
+	total := 0                            // the number of GPUs checked
 	driverLimit := newestCommonDriver(inventory)
 	for i := range inventory.Devices {
 		device := &inventory.Devices[i]
 		g := device.CUDA(inventory.DriverVersion, inventory.CUDAVersion)
-		if device.Parent != "" || g.NewestMajor() == 0 {
+		isMIG := device.Parent != ""
+		versionUnknown := g.NewestMajor() == 0
+		if isMIG || versionUnknown {
 			continue
 		}
 
@@ -34,6 +38,7 @@ func CheckCUDA(inventory *gpu.Inventory) (checks []model.Check) {
 		total++
 	}
 
+	// If a check applies to only some of the GPUs, say which.
 	for i, check := range checks {
 		if len(indexes[check]) < total {
 			checks[i].Message = fmt.Sprintf("GPU %s: %s", strings.Join(indexes[check], ", "), check.Message)
@@ -46,6 +51,7 @@ func CheckCUDA(inventory *gpu.Inventory) (checks []model.Check) {
 // newestCommonDriver returns the last driver branch that supports all of a node's GPUs, or 0 if there is no limit.
 func newestCommonDriver(inventory *gpu.Inventory) (limit int) {
 	for _, device := range inventory.Devices {
+		// last is the last driver branch that supports this GPU, or 0 if NVIDIA hasn't dropped the GPU.
 		_, last := cudaversion.GPU{Capability: device.Capability}.LastSupport()
 		if last != 0 && (limit == 0 || last < limit) {
 			limit = last
@@ -54,7 +60,8 @@ func newestCommonDriver(inventory *gpu.Inventory) (limit int) {
 	return limit
 }
 
-// checkCUDAOn only warns if a newer driver would help. driverLimit is the result of newestCommonDriver.
+// checkCUDAOn says which CUDA versions one GPU can run. The result is a warning only if a newer driver would help.
+// driverLimit is the result of newestCommonDriver.
 func checkCUDAOn(g cudaversion.GPU, driverLimit int) model.Check {
 	newest := g.NewestMajor()
 	check := model.Check{
@@ -68,7 +75,7 @@ func checkCUDAOn(g cudaversion.GPU, driverLimit int) model.Check {
 
 	check.Message += fmt.Sprintf(", but not PyPI's default PyTorch, which needs CUDA %d", cudaversion.PyPIMajor)
 
-	// goal is the CUDA version that's worth an upgrade.
+	// Aim for the CUDA version that PyTorch needs or, if NVIDIA has dropped the GPU, the last one that supports it.
 	goal := cudaversion.PyPIMajor
 	lastMajor, _ := g.LastSupport()
 	if lastMajor != 0 {
@@ -93,7 +100,8 @@ func checkCUDAOn(g cudaversion.GPU, driverLimit int) model.Check {
 	return check
 }
 
-// describeDriver names the driver branches from first to last. last is 0 if there is no limit.
+// describeDriver says which driver to install, given the oldest and newest branches that would work. last is 0 if
+// there is no upper limit.
 func describeDriver(first, last int) string {
 	if last == 0 {
 		return fmt.Sprintf("driver %d or newer", first)

@@ -25,6 +25,7 @@ func (e *checker) checkProxy(ctx context.Context) {
 		return // the file is private, probably because it has the proxy's password
 	}
 
+	// If berthd.toml has a proxy setting, test that.
 	var config struct{ Env map[string]string }
 	if err := toml.Unmarshal([]byte(text), &config); err != nil {
 		return // berthd reports an invalid file itself
@@ -36,6 +37,7 @@ func (e *checker) checkProxy(ctx context.Context) {
 		}
 	}
 
+	// Otherwise, see whether other programs on the host use a proxy, and whether the internet is reachable without it.
 	found, ok := e.findProxy()
 	if !ok {
 		return
@@ -45,7 +47,7 @@ func (e *checker) checkProxy(ctx context.Context) {
 		return
 	}
 
-	// The command reads the password from where it is, so that the doctor doesn't print it.
+	// The suggested command copies the setting from its source, so that the doctor doesn't have to print the password.
 	e.warn("proxy", "berthd config copy-proxy "+shellWord(found.source)+" && systemctl reload-or-restart berthd",
 		"containers can't download anything: %s is unreachable, and they don't use the web proxy %s from %s "+
 			`(if they shouldn't, set HTTPS_PROXY = "" under [env] in %s)`,
@@ -66,26 +68,30 @@ func (e *checker) checkOwnProxy(ctx context.Context, variables map[string]string
 	}
 	proxy, err := url.Parse(text)
 	if err != nil || strings.Contains(proxy.Path+proxy.RawQuery+proxy.Fragment, "@") {
-		// Don't quote any of it, because the parts of a malformed URL may belong to the password.
+		// An "@" after the host means that the password has an unescaped "/", "?" or "#". Don't quote any part of a
+		// malformed URL, because it may belong to the password.
 		e.fail("proxy", "berthd config check", "the proxy in %s isn't a valid URL", configFile)
 		return
 	}
 
 	info, err := os.Stat(e.path(configFile))
-	if err == nil && proxy.User != nil && info.Mode()&0o004 != 0 {
+	worldReadable := err == nil && info.Mode()&0o004 != 0
+	if worldReadable && proxy.User != nil {
 		e.warn("proxy", "chmod 600 "+configFile, "all users can read the proxy's password in %s", configFile)
 		return
 	}
 
+	const socksPort = "1080"
 	defaultPorts := map[string]string{"http": "80", "https": "443"}
-	address := net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), defaultPorts[proxy.Scheme], "1080"))
+	address := net.JoinHostPort(proxy.Hostname(), cmp.Or(proxy.Port(), defaultPorts[proxy.Scheme], socksPort))
 	if err := e.Dial(ctx, address); err != nil {
 		e.warn("proxy", "start the proxy, or correct it under [env] in "+configFile+" and reload berthd",
 			"can't connect to the web proxy %s: %v", address, err)
 		return
 	}
 
-	// Any other failure may only mean that the proxy doesn't allow this one server.
+	// Send a request through the proxy. A rejected login is the only error that counts, because any other may just
+	// mean that the proxy blocks this one server.
 	chain, err := e.FetchThrough(ctx, proxy, internetProbe)
 	if errors.Is(err, errProxyLogin) {
 		e.warn("proxy", "correct USER:PASSWORD@ in the proxy's URL under [env] in "+configFile+" and reload berthd",
@@ -93,6 +99,7 @@ func (e *checker) checkOwnProxy(ctx context.Context, variables map[string]string
 		return
 	}
 
+	// A proxy that inspects TLS presents its own certificates, which containers have to trust.
 	if len(chain) > 0 && settings.HTTPS != "" {
 		if fix := e.adviseAuthority(chain, variables["SSL_CERT_FILE"]); fix != "" {
 			e.warn("proxy", fix, "HTTPS fails in containers: the web proxy %s inspects TLS, and they don't trust %q",

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// errProxyLogin is the error of Host.FetchThrough if the proxy wants another login.
+// errProxyLogin is returned by Host.FetchThrough if the proxy rejects the user name or password.
 var errProxyLogin = errors.New("the proxy rejected the login")
 
 // fetchThrough implements Host.FetchThrough.
@@ -47,14 +47,17 @@ func fetchThrough(ctx context.Context, proxy *url.URL, address string) ([]*x509.
 	return response.TLS.PeerCertificates, nil
 }
 
-// explainFetchError returns the results of fetchThrough for a request that failed.
+// explainFetchError converts a failed request to the results of fetchThrough. If the request failed only because the
+// server's certificates aren't trusted, it returns those certificates and no error.
 func explainFetchError(err error) ([]*x509.Certificate, error) {
 	// The standard library has no types for the errors of SOCKS, or for those of the connection to the proxy itself.
 	text := err.Error()
 	if strings.HasPrefix(text, "socks") && strings.Contains(text, "authentication") {
 		return nil, errProxyLogin
 	}
-	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && !strings.HasPrefix(text, "proxy") {
+
+	proxyConnectionFailed := strings.HasPrefix(text, "proxy")
+	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok && !proxyConnectionFailed {
 		return untrusted.UnverifiedCertificates, nil
 	}
 	return nil, err
@@ -62,7 +65,7 @@ func explainFetchError(err error) ([]*x509.Certificate, error) {
 
 // Where Debian, Red Hat and SUSE keep certificate authorities.
 var (
-	// trustedAuthorities are all that the host trusts.
+	// trustedAuthorities are bundles of every authority that the host trusts.
 	trustedAuthorities = []string{
 		"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
 	}
@@ -91,11 +94,13 @@ func (e *checker) adviseAuthority(chain []*x509.Certificate, configured string) 
 		return ""
 	}
 
+	// Without the distribution's list, the issuer could be a public authority, unless the operator has installed it.
 	local := e.isIssuedBy(chain, e.globAll(localAuthorities))
 	if len(public) == 0 && !local {
-		return "" // it may be a public authority
+		return ""
 	}
 
+	// If the host itself trusts the issuer, suggest the host's bundle.
 	for _, bundle := range trusted {
 		if e.isIssuedBy(chain, []string{bundle}) {
 			return setCommand("env.SSL_CERT_FILE", bundle) + " && systemctl reload-or-restart berthd"

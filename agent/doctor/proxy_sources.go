@@ -11,11 +11,13 @@ import (
 	"berth/internal/webproxy"
 )
 
-// environment is the source of proxy settings that stands for this process's variables. All others are files.
+// A source is a place that may have another program's proxy setting. It's either the path of a file, or environment,
+// which stands for this process's environment variables.
 const environment = "environment"
 
-// proxySources lists where other programs are told about a proxy. The package managers come last, because theirs may be
-// a cache that serves only packages. Other users' files are left out, because they could name a proxy of their own.
+// proxySources lists the sources in the order in which they're searched. The package managers' files come last,
+// because their proxy may be a cache that serves only packages. The files of users other than root are left out,
+// because those users could name a proxy that they control.
 var proxySources = []string{
 	"/etc/systemd/system/berthd.service.d/*.conf",
 	"/etc/environment",
@@ -149,6 +151,8 @@ func parseLogin(login string) *url.Userinfo {
 // parseNoProxy returns the hosts that text exempts from the proxy, joined by commas.
 func parseNoProxy(text string) string {
 	hosts := strings.Fields(strings.ReplaceAll(firstGroup(noProxySetting, text), ",", " "))
+
+	// Drop entries that can't be host names, such as a shell's $no_proxy or $(hostname).
 	hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.ContainsAny(host, "$=@()`") })
 	return webproxy.FromVariables(map[string]string{webproxy.NoProxy: strings.Join(hosts, ",")}).NoProxy
 }

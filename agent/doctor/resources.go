@@ -91,8 +91,9 @@ func (e *checker) checkDiskSpace(name, dir string) *Filesystem {
 
 	const fixInodes = "delete files, or recreate the filesystem with more inodes"
 	fixSpace := "free up disk space, or use a larger disk"
-	if strings.HasPrefix(dir+"/", e.DataDir+"/") && fs.Free < ampleDiskFree {
-		// The new disk must hold a copy of everything, which is at most what's on this one.
+	inDataDir := strings.HasPrefix(dir+"/", e.DataDir+"/")
+	if inDataDir && fs.Free < ampleDiskFree {
+		// Suggest moving the data directory, if another disk has enough free space for everything on this one.
 		fixSpace = e.moveFix(max(fs.Size, minUsableFree), fixSpace)
 	}
 

@@ -97,8 +97,8 @@ type Config struct {
 // Server starts and stops one node's file containers. It's safe for concurrent use.
 type Server struct {
 	cfg Config
-	// postponed maps container IDs to the *model.StoredDisk values that Open accepted without mounting them, because
-	// the node has a copy of their results.
+	// postponed holds the disks that Open accepted but didn't mount, because the node has a copy of their results that
+	// may be all that the caller needs. It maps container IDs to *model.StoredDisk values.
 	postponed sync.Map
 
 	mu         sync.Mutex
@@ -297,9 +297,9 @@ func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struc
 	return nil, nil
 }
 
-// evict makes room for a new container by closing unused, unless it's too early for that. Either way, the caller should
-// try again once retryAfter is closed. A nil unused means that all candidates are busy, and evict then returns an error
-// that names the limit and its scope. The caller must hold s.mu.
+// evict closes the unused container to make room for a new one, unless it was in use too recently. Either way, the
+// caller should try again once retryAfter is closed. If unused is nil, all candidates are busy, and evict returns an
+// error that names the limit and its scope. The caller must hold s.mu.
 func (s *Server) evict(unused *container, limit int, scope string) (retryAfter <-chan struct{}, err error) {
 	if unused == nil {
 		return nil, model.Errorf(model.CodeTooManyRequests,

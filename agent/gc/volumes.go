@@ -153,8 +153,9 @@ func (c *Collector) trimMounted(ctx context.Context, trim model.TrimInstruction,
 	}
 	defer top.Close()
 
-	// Outputs that berth couldn't add to the results exist nowhere else, so leave such a task alone. The cluster has the
-	// same rule, but may not have heard about them.
+	// Link the task's outputs, the files in its working directory, into its results. If some can't be linked, trimming
+	// would delete their only copy, so leave the volume alone. The cluster doesn't ask to trim such a volume, but it
+	// may not have heard about the problem yet.
 	outcome, err := outputs.Link(ctx, dir)
 	if err != nil {
 		return false, err

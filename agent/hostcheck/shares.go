@@ -73,15 +73,17 @@ func keyOf(share model.Share, all []model.Share) checkKey {
 	return checkKey{share.Name, share.Path, share.ReadOnly, strings.Join(privateDirs(share, all), "\x00")}
 }
 
-// PrivateDirs returns the value of runtime.Mount.Private for a share.
+// PrivateDirs returns the directories of other shares that some of this share's users aren't allowed to use. They're
+// the value for runtime.Mount.Private.
 func (s *Shares) PrivateDirs(share model.Share) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return privateDirs(share, s.current)
 }
 
-// privateDirs returns the directories of the shares that are closed to some of share's users. It leaves out those with
-// the same path as share, which the configuration has its own rules for.
+// privateDirs implements PrivateDirs, given all of the node's shares. A limited share is one that only its listed
+// users may use. Shares with the same path as share are left out, because the configuration has its own rules for
+// those.
 func privateDirs(share model.Share, all []model.Share) (dirs []string) {
 	for _, other := range all {
 		if !other.IsLimited || other.Path == share.Path {
@@ -89,7 +91,8 @@ func privateDirs(share model.Share, all []model.Share) (dirs []string) {
 		}
 
 		isUnlisted := func(user string) bool { return !other.AllowsUser(user) }
-		if !share.IsLimited || slices.ContainsFunc(share.Users, isUnlisted) {
+		hasExtraUsers := !share.IsLimited || slices.ContainsFunc(share.Users, isUnlisted)
+		if hasExtraUsers {
 			dirs = append(dirs, other.Path)
 		}
 	}

@@ -209,7 +209,7 @@ func nodeImage(image runtime.Image) model.NodeImage {
 	}
 }
 
-// CanReport reports whether the cluster is told about an image's requirement.
+// CanReport reports whether an image's GPU requirement is short enough to be reported to the cluster.
 func CanReport(requirement cudaversion.Requirement) bool { return len(requirement) <= model.MaxName }
 
 func nodeImages(images []runtime.Image) []model.NodeImage {

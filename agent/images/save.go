@@ -21,7 +21,8 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 	}
 	defer unlock()
 
-	// A new leader repeats the save of a setup's image if the old one didn't record it. The image may exist by now.
+	// A setup is a job that runs the commands in berth.yaml, and whose container is then saved as an image. If the
+	// leader changes before that save is recorded, the new leader asks for it again, and the image may already exist.
 	_, name := oci.CutScope(instruction.Name)
 	isSetup := setupcache.IsImage(name)
 	if isSetup {
@@ -80,8 +81,8 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 // maxRecentSaves limits recentSaves. A save is normally repeated within seconds.
 const maxRecentSaves = 64
 
-// recentSaves remembers what the latest saves left out or found, which can't be told from their images. It's safe for
-// concurrent use.
+// recentSaves remembers the results of the latest saves, so that a repeated request gets the same answer. Parts of a
+// result, such as Logins and Secrets, can't be recovered from the image. It's safe for concurrent use.
 type recentSaves struct {
 	mu      sync.Mutex
 	names   []string           // oldest first

@@ -10,7 +10,8 @@ import (
 	"berth/internal/message"
 )
 
-// SSL_CERT_FILE names a file on the node. Each container gets a copy, and the variables that make programs use it.
+// An operator can set SSL_CERT_FILE to a file of certificates on the node. Each container then gets a copy of that
+// file, along with the variables that make programs trust the certificates in it.
 
 const certificateVariable = "SSL_CERT_FILE"
 
@@ -43,9 +44,12 @@ var systemBundles = []string{
 	"/etc/ssl/ca-bundle.pem",             // SUSE
 }
 
-// loadCertificates reads the file that SSL_CERT_FILE names, and removes the variables that name it from e.plain.
+// loadCertificates reads the file that SSL_CERT_FILE names into e.certificates.
 func (e *Env) loadCertificates() error {
 	file := e.plain[certificateVariable]
+
+	// Paths on the node don't work in a container. Drop the variables that name this file, since certificateVariables
+	// will point them at the copy, and reject those that name any other file.
 	for _, name := range bundleVariables {
 		value, isSet := e.plain[name]
 		switch {

@@ -24,8 +24,8 @@ type Firewall interface {
 	DenyList() runtime.DenyList
 }
 
-// NeedsRelay reports whether containers have to use a Relay to reach the proxy. Without one, their downloads don't
-// depend on berthd, so they continue while it restarts.
+// NeedsRelay reports whether containers can only reach the node's web proxy through a Relay, which berthd serves. A
+// direct connection is better where possible, because downloads then continue while berthd restarts.
 func (e *Env) NeedsRelay(ctx context.Context, firewall Firewall) bool {
 	for _, proxy := range []*url.URL{e.http, e.https} {
 		if proxy == nil {
@@ -132,17 +132,19 @@ var (
 		"To let containers reach everything that the proxy can, add the proxy to network.allow")
 )
 
-// localName matches the names that a proxy may take for its own address without asking DNS: localhost, and numbers in
-// other forms than four decimal bytes, such as 2130706433 and 0x7f.1.
+// localName matches the names that a proxy might resolve to its own address without asking DNS. Those are localhost,
+// and unusual ways to write an IP address, such as 2130706433 and 0x7f.1.
 var localName = regexp.MustCompile(`(^|\.)(localhost|\d*|0x[0-9a-f]*)$`)
 
 const maxNameLength = 253
 
-// internetAddress stands for a host that only the proxy can resolve.
+// internetAddress is an arbitrary public IPv4 address. It's checked against the deny list in place of a host whose own
+// address is unknown or is IPv6.
 var internetAddress = netip.MustParseAddr("1.1.1.1")
 
-// check returns an error if the firewall would block a container from connecting to host, so that the relay
-// isn't a way around it. The proxy resolves the name again, so this can't stop a name that changes its address.
+// check returns an error if the firewall would block a container from connecting to host directly. That keeps the
+// relay from being a way around the firewall. The proxy resolves the name again, so check can't catch a name whose
+// address changes in between.
 func (c *targetChecker) check(ctx context.Context, proxy *url.URL, host string) error {
 	firewall := c.firewall
 	host = strings.ToLower(strings.TrimSuffix(host, "."))
@@ -161,7 +163,8 @@ func (c *targetChecker) check(ctx context.Context, proxy *url.URL, host string) 
 		}
 	}
 
-	// A proxy elsewhere can't reach what's internal to this node, so don't wait for a lookup that can't matter.
+	// Skip the lookup if its result can't matter. That's the case if nothing is denied and the proxy is on another
+	// machine, from which it can't reach this node's internal addresses.
 	proxyIsInternal := slices.ContainsFunc(proxyAddresses, firewall.IsInternal)
 	if isName && !proxyIsInternal && len(denied.Deny) == 0 {
 		return nil
@@ -172,6 +175,7 @@ func (c *targetChecker) check(ctx context.Context, proxy *url.URL, host string) 
 		return errInternal
 	}
 
+	// Assume that a name that only the proxy can resolve is on the internet.
 	if len(addresses) == 0 {
 		addresses = []netip.Addr{internetAddress}
 	}

@@ -129,7 +129,8 @@ func refuse(w http.ResponseWriter, status int, cause error) {
 		status, text, len(text)+1, text)
 }
 
-// checkLogin returns an error if the proxy wants another password, which only the operator can provide.
+// checkLogin returns an error if the proxy rejected the login. The container can't fix that, because the login comes
+// from the operator.
 func checkLogin(response *http.Response) error {
 	if response.StatusCode == http.StatusProxyAuthRequired {
 		return errors.New("wrong user name or password")
@@ -240,7 +241,7 @@ func requestTunnel(w io.Writer, r *bufio.Reader, proxy *url.URL, target string) 
 	return nil
 }
 
-// bufferedConn is a connection from which reader may already have read more than its caller has used.
+// bufferedConn is a connection that reads through a bufio.Reader, so that bytes that are already buffered aren't lost.
 type bufferedConn struct {
 	net.Conn
 	reader *bufio.Reader

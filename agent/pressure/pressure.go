@@ -1,6 +1,9 @@
 // Package pressure reports resource pressure in running containers: memory, processes, disk space and /dev/shm. The
 // container survives these conditions, so the user would otherwise see only a process failing. The pressure is reported
-// as the run's reason and message. So are a service that has stopped answering, and a program that can't use the GPU.
+// as the run's reason and message.
+//
+// Two other problems are reported the same way: a service that has stopped answering, and a program that can't use the
+// GPU.
 package pressure
 
 import (
@@ -182,7 +185,7 @@ func (s *runState) describe(
 			a.Spec.MaxPids(a.Resources.CPUMilli), s.refusals.when))
 	}
 
-	// This part is last because the cluster continues it.
+	// Keep this part last, because the cluster appends to it the names of the nodes that could run the program.
 	if s.cudaProblem != "" {
 		add(model.ReasonCUDATooNew, s.cudaProblem)
 	}

@@ -15,16 +15,18 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// This file finds the files that may have a job's metrics. Their names are relative to the job's volume.
+// This file finds the files that may have a job's metrics. There are two kinds: logs, which training libraries write
+// anywhere in a directory tree (see metricsfile.IsLog), and metrics files, which have fixed names and only count in a
+// few directories. File names are relative to the job's volume.
 
-// Limits on the turns that a walk takes in search of logs. A turn looks at one log, or at up to a hundred other names.
+// Limits on the work of one directory walk, in turns. A turn examines one file, or lists about a hundred names.
 const (
 	maxTurnsPerPlace = 10_000
-	// maxTurnsInCode is low, because every job's start waits for that search.
+	// maxTurnsInCode applies to a job's uploaded code. It's low, because every job's start waits for that walk.
 	maxTurnsInCode = 500
 )
 
-// rootLayer has the job's changes to its image's files.
+// rootLayer is the directory on the volume that holds the job's changes to its image's files.
 const rootLayer = runtime.DiskRoot + "/" + runtime.LayerUpper
 
 // places says where a job writes.
@@ -42,21 +44,21 @@ type search struct {
 	twins    []metricsfile.File // other names of the files, such as their hard links in the results
 	problems []string
 
-	turns      int  // how many the walks took
+	turns      int  // how many turns the walks took in total
 	isCutShort bool // whether there may be more files
 
-	volume string
-	inodes map[uint64]string // the name of each of the files
+	volume string            // where the volume is mounted
+	inodes map[uint64]string // maps each file's inode to the first name that it was found by
 }
 
-// findFiles returns the logs and metrics files on the volume mounted at dir.
+// findFiles returns the logs and metrics files on a job's volume. volume is where it's mounted.
 func findFiles(volume string, p places) *search {
 	s := &search{volume: volume, inodes: map[uint64]string{}}
 
 	// The first name that a file is found by decides whether it's private, so start with the directory that the user
 	// named. The results come last, because they may have hard links to any of the other files.
 	switch {
-	case p.WorkDir == "":
+	case p.WorkDir == "": // the job works in a directory of its image
 		s.addRootLayer(p.ResultsDir)
 	case p.ResultsDir == "":
 		s.addMetricsFiles(p.WorkDir, private)
@@ -77,8 +79,8 @@ func findFiles(volume string, p places) *search {
 	return s
 }
 
-// findInCode returns the logs and metrics files in a job's shared code, with the names that they get on the volume if
-// the job changes them.
+// findInCode returns the logs and metrics files in code, the node's shared copy of the files uploaded with a job. Each
+// file is returned under the name that it would have on the volume if the job changed it.
 func findInCode(code string, p places) (files []metricsfile.File) {
 	root, err := os.OpenRoot(code)
 	if err != nil {
@@ -88,9 +90,8 @@ func findInCode(code string, p places) (files []metricsfile.File) {
 
 	walk(root, ".", maxTurnsInCode, func(name string, info fs.FileInfo) {
 		onVolume := path.Join(runtime.DiskData, name)
-		isRead := metricsfile.IsLog(name) ||
-			(metricsfile.IsMetricsFile(name) && path.Dir(onVolume) == path.Join(p.WorkDir, p.ResultsDir))
-		if isRead {
+		inMetricsDir := path.Dir(onVolume) == path.Join(p.WorkDir, p.ResultsDir)
+		if metricsfile.IsLog(name) || (metricsfile.IsMetricsFile(name) && inMetricsDir) {
 			file := newFile(code, name, info)
 			file.Name = onVolume
 			files = append(files, file)
@@ -116,7 +117,8 @@ func (s *search) addLogs(dir string, from origin) {
 	})
 }
 
-// addRootLayer adds the files of a job that works in a directory of its image. Which one isn't known here.
+// addRootLayer adds the files of a job that works in a directory of its image. That directory's path isn't known here,
+// so any directory whose path ends in resultsDir counts as the one that the user named.
 func (s *search) addRootLayer(resultsDir string) {
 	s.walk(rootLayer, func(name string, info fs.FileInfo) {
 		inNamedDir := resultsDir != "" && strings.HasSuffix(path.Dir(name), path.Join("/", resultsDir))
@@ -142,8 +144,10 @@ func (s *search) walk(dir string, visit func(name string, info fs.FileInfo)) {
 	s.turns += turns
 	s.isCutShort = s.isCutShort || !complete
 
-	for i := range s.files[first:] {
-		s.files[first+i].Order = i
+	// Number the files that this walk has added, in the order in which it found them.
+	added := s.files[first:]
+	for i := range added {
+		added[i].Order = i
 	}
 }
 
@@ -174,7 +178,8 @@ func (s *search) add(name string, info fs.FileInfo, from origin) {
 	file := newFile(top, rest, info)
 	file.Name = name
 
-	// A hard link in the results may be to a collected file that the search didn't get to.
+	// Treat a hard link in the results as private too. berth may have linked it there by itself, from a file that this
+	// search hasn't reached.
 	inResults := strings.HasPrefix(name, runtime.DiskResults+"/")
 	file.IsPrivate = from == private || (inResults && stat.Nlink > 1)
 	file.IsNeverUploaded = inResults && metricsfile.IsMetricsFile(name)
@@ -188,8 +193,9 @@ func (s *search) add(name string, info fs.FileInfo, from origin) {
 	}
 }
 
-// split splits a name into the host's path of one of the volume's top directories, which containers can't replace, and
-// the rest, which they can. Symlinks in the rest then can't lead from the results to other files.
+// split splits a name after its first element, and returns that top directory as a path on the host. Containers can't
+// replace a top directory, but they control everything below it. Opening rest inside top therefore keeps a symlink in
+// the results from leading to other files.
 func (s *search) split(name string) (top, rest string) {
 	top, rest, _ = strings.Cut(name, "/")
 	return filepath.Join(s.volume, top), rest

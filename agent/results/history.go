@@ -22,18 +22,20 @@ import (
 // maxHistoryBytes is several times the size of the largest history.
 const maxHistoryBytes = 8 << 20
 
-// history is the content of runtime.DiskMetrics. It's on the volume so that it moves and is backed up with the job's
-// files, and so that it matches them after a restore.
+// history records the metrics of a job's earlier attempts, and which files existed before the current attempt. It's
+// stored in the file runtime.DiskMetrics on the job's volume, so that it's moved, backed up and restored together with
+// the files that it describes.
 type history struct {
-	// Job is the ID of the job that the metrics belong to, because a volume can be attached to another one. It's empty
-	// for an array's task, whose volume can't, and whose ID changes with its owner.
+	// Job is the ID of the job that the metrics belong to. It's needed because another job can take over the volume.
+	// It's empty for a task in an array, because a task's volume is never taken over and its ID changes with its
+	// owner.
 	Job string `json:"job,omitempty"`
 	places
 	metricsfile.History
 }
 
-// loadHistory returns the history on the volume mounted at dir. If that's missing or damaged, it returns the zero value,
-// with which all files count as the current attempt's.
+// loadHistory returns the history on a mounted volume. If the history is missing or damaged, it returns the zero
+// value, which makes all files count as written by the current attempt.
 func loadHistory(volume string) (h history) {
 	data, err := tenantfiles.ReadFile(volume, runtime.DiskMetrics, maxHistoryBytes)
 	if err != nil {
@@ -66,8 +68,8 @@ func (h *history) save(volume string) error {
 	return os.Rename(temporary, name)
 }
 
-// Begin starts an attempt of a job on the volume mounted at dir, once the upload is in place. It records the metrics so
-// far, which the new attempt continues, and the files that aren't its own. code is the job's shared code, if it has any.
+// Begin updates the history for a new attempt of a job. Call it once the job's uploaded files are in place. volume is
+// where the job's volume is mounted, and code is the node's shared copy of the uploaded files, or "" if there is none.
 //
 // It does no harm to call Begin again if the attempt didn't start.
 func (s *Store) Begin(ctx context.Context, job *model.Assignment, volume, code string) error {
@@ -78,8 +80,10 @@ func (s *Store) Begin(ctx context.Context, job *model.Assignment, volume, code s
 		next.Job = ""
 	}
 
+	// If this job has run on the volume before, carry its metrics over to the new attempt.
 	earlier := scan(volume)
-	if !earlier.history.Start.IsZero() && earlier.history.Job == next.Job {
+	hasEarlierAttempt := !earlier.history.Start.IsZero() && earlier.history.Job == next.Job
+	if hasEarlierAttempt {
 		release, err := s.waitForSaver(ctx, earlier)
 		if err != nil {
 			return err
@@ -90,6 +94,7 @@ func (s *Store) Begin(ctx context.Context, job *model.Assignment, volume, code s
 		next.Start = time.Now()
 	}
 
+	// Record the files that already exist, so that they aren't mistaken for the new attempt's.
 	existing := earlier.search
 	if next.places != earlier.history.places {
 		existing = findFiles(volume, next.places)
@@ -117,7 +122,7 @@ type sources struct {
 	bytesRead int64 // by summarize
 }
 
-// scan finds the sources on the volume mounted at dir, without reading the job's files.
+// scan finds the sources on a mounted volume, without reading the job's files.
 func scan(volume string) *sources {
 	h := loadHistory(volume)
 	return &sources{history: h, search: findFiles(volume, h.places)}
@@ -133,7 +138,7 @@ func (s *sources) version() uint64 {
 	return hash.Sum64()
 }
 
-// bytesToRead returns about how much summarize reads at most.
+// bytesToRead estimates the most that summarize will read.
 func (s *sources) bytesToRead() int64 {
 	return metricsfile.MaxBytesRead(s.history.Changed(s.files))
 }

@@ -13,7 +13,8 @@ import (
 const (
 	// bytesPerSecond limits the work for a run whose files change all the time: large files are read less often.
 	bytesPerSecond = 512 << 10
-	// bytesPerTurn is how many bytes take about as long to read as a turn of a walk takes.
+	// bytesPerTurn converts the work of searching for files, which is counted in turns (see walk.go), to the number of
+	// bytes that could be read in the same time.
 	bytesPerTurn = 1024
 )
 
@@ -24,7 +25,8 @@ type snapshot struct {
 	version uint64    // see sources.version
 	expires time.Time // the volume isn't read again before this time
 
-	// skipsFiles is kept apart from the summary, which outlasts a read that finds nothing. See sources.skipsFiles.
+	// skipsFiles is set if the job has too many files to search them all. It isn't part of summary, because a read
+	// that finds nothing leaves summary as it was.
 	skipsFiles bool
 
 	// isSettled is set once it's known whether the run started training over.
@@ -63,6 +65,7 @@ func (s *Store) readLive(ctx context.Context, run, volume string) jobmetrics.Sum
 	return latest.shown()
 }
 
+// shown returns the summary as users see it, with a notice if the search may have missed the job's metrics.
 func (known snapshot) shown() jobmetrics.Summary {
 	return withSearchNotice(known.summary, known.skipsFiles)
 }
@@ -90,13 +93,16 @@ func (known snapshot) refreshed(volume string) snapshot {
 
 	known.skipsFiles = found.skipsFiles()
 
+	// Whether the run started over is settled once its metrics show it, or if there was no earlier training to resume.
 	hasAnswer := known.restart != metricsfile.Restart{} || !found.history.HasMetrics()
 	known.isSettled = known.isSettled || hasAnswer
+
+	// The more work this read took, the longer to wait before the next one.
 	known.expires = time.Now().Add(time.Duration(cost/bytesPerSecond) * time.Second)
 	return known
 }
 
-// IsSettled reports whether it's known if a run started its job's training over.
+// IsSettled reports whether the Store has finished working out if a run started its job's training over.
 func (s *Store) IsSettled(run string) bool { return s.snapshotOf(run).isSettled }
 
 // CheckRestart finds out whether a run has started its job's training over, even if nobody asks for its metrics. volume
@@ -107,7 +113,7 @@ func (s *Store) CheckRestart(ctx context.Context, run, volume string) {
 		return
 	}
 
-	// There's nothing to lose, as in a first attempt.
+	// There are no earlier metrics, as in a first attempt, so the run can't have started over.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.live[run]

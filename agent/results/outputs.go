@@ -8,9 +8,10 @@ import (
 	"berth/runtime/outputs"
 )
 
-// AddOutputs adds the outputs of a running job to the files in its summary. volume is where its volume is mounted.
+// AddOutputs adds a running job's outputs to the list of files in its summary. Outputs are the files outside
+// $BERTH_RESULTS that will become results when the job ends. volume is where the job's volume is mounted.
 func AddOutputs(s *jobmetrics.Summary, volume string) {
-	preview, _ := outputs.ReadPreview(volume) // a download logs the error
+	preview, _ := outputs.ReadPreview(volume) // any error is logged when the results are downloaded
 	if preview == nil {
 		return
 	}

@@ -33,10 +33,11 @@ type Store struct {
 	logPath     func(run string) string
 	startedOver func(run, after string)
 
-	readers chan struct{} // has a value for each request that reads
-	savers  chan struct{} // has a value for each call of Save or Begin that reads
-	// largeSavers replaces savers for files that take seconds to read, so that they don't delay the end of other jobs.
-	largeSavers chan struct{}
+	// These semaphores limit how many runs' files are read at once. Files that take seconds to read have their own, so
+	// that they don't delay the end of other jobs.
+	readers     chan struct{} // for Get and CheckRestart
+	savers      chan struct{} // for Save and Begin
+	largeSavers chan struct{} // for Save and Begin, if the files are large
 
 	mu   sync.Mutex
 	live map[string]snapshot // by run
@@ -107,7 +108,8 @@ func (s *Store) Save(run, volume string) error {
 	return metricsfile.Save(s.logPath(run)+metricsfile.Suffix, summary)
 }
 
-// waitForSaver waits until the caller can read the sources. The caller then has to call release.
+// waitForSaver acquires s.savers, or s.largeSavers if there's a lot to read. The caller must call release once it has
+// read the files.
 func (s *Store) waitForSaver(ctx context.Context, found *sources) (release func(), err error) {
 	savers := s.savers
 	if found.bytesToRead() > metricsfile.ChunkBytes {

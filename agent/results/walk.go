@@ -19,13 +19,14 @@ import (
 	"berth/runtime/outputs"
 )
 
-// This file looks for logs in a tree that may be too large to read. The work is split into short turns. Each directory
-// passes its turns to its entries in rotation, so a dataset gets no more of them than a directory next to it does.
+// This file looks for training logs in a directory tree that may be too large to read completely. The work is split
+// into short turns, each of which examines one file or lists part of one directory. A directory hands its turns to its
+// entries in rotation, so a huge dataset gets no more turns than the small directory of logs next to it.
 
 const (
 	// listBytes is how much of a directory is listed in one turn. That's about a hundred names.
 	listBytes = 4096
-	// queuedPerTurn is how many entries can be queued for the price of a turn, which bounds a walk's memory.
+	// Every queuedPerTurn entries that are queued count as one more turn, so the limit on turns also limits memory.
 	queuedPerTurn = 16
 )
 
@@ -43,7 +44,7 @@ type walker struct {
 }
 
 // walk calls visit for the regular files below dir that are named like logs or metrics files. Names are relative to root.
-// It skips hidden entries, environments, caches and whatever it can't read, and doesn't follow symlinks.
+// It skips hidden entries, Python environments, caches and whatever it can't read, and doesn't follow symlinks.
 //
 // It stops after about maxTurns turns. It returns how many it took, and whether that was enough for the whole tree.
 func walk(root *os.Root, dir string, maxTurns int, visit func(name string, info fs.FileInfo)) (turns int, complete bool) {
@@ -77,7 +78,7 @@ func (r *rotation) takeTurn(w *walker) (done bool) {
 	return len(r.tasks) == 0
 }
 
-// candidate is the task of visiting a file. Its name is kept in two parts, so that a directory's entries share the first.
+// candidate is the task of visiting a file. To save memory, the files in a directory share one parent string.
 type candidate struct{ parent, base string }
 
 func (c candidate) takeTurn(w *walker) (done bool) {
@@ -107,7 +108,7 @@ func newDirectory(parent, base string) task {
 func (l *listing) takeTurn(w *walker) (done bool) {
 	name := path.Join(l.parent, l.base)
 
-	// With the dot, opening fails instead of blocking if the directory has become a pipe.
+	// Append "/." so that opening fails, instead of blocking, if the job has replaced the directory with a pipe.
 	dir, err := w.root.OpenFile(name+"/.", platform.ReadFlags, 0)
 	if err != nil {
 		return true
@@ -123,14 +124,16 @@ func (l *listing) takeTurn(w *walker) (done bool) {
 	for _, e := range entries {
 		l.add(w, name, e)
 	}
-	return err != nil
+	return err != nil // io.EOF at the end of the directory
 }
 
 // add queues an entry of the named directory, if it may be or contain a log.
 func (l *listing) add(w *walker, name string, e entry) {
 	switch {
 	case outputs.IsIgnored(e.base) || slices.Contains(skippedDirs, e.base):
+		// Skip names that never hold the job's own logs.
 	case !e.isDir && !metricsfile.IsLog(e.base) && !metricsfile.IsMetricsFile(e.base):
+		// Skip all other kinds of files.
 	case outputs.IsTooLong(name + "/" + e.base):
 		w.tooDeep = true
 	case e.isDir:
@@ -162,7 +165,8 @@ func (l *listing) enqueue(w *walker, base string, t task) {
 	group.tasks = append(group.tasks, t)
 }
 
-// isEnvironment looks up the markers by name, because they may come last in a long listing.
+// isEnvironment reports whether dir is a Python environment or a cache. It looks up the marker files by name, because
+// they may come last in a long listing.
 func isEnvironment(dir *os.File) bool {
 	for _, marker := range outputs.EnvironmentMarkers {
 		if _, err := lstatAt(dir, marker); err == nil {

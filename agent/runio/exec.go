@@ -111,9 +111,10 @@ func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) er
 	return s.runHelper(ctx, run, run, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
 }
 
-// CopyResults writes $BERTH_RESULTS in a run's container to w, as a tar archive. If running isn't nil, its files are
-// added. Other workspace members can read results too, so these copies have separate limits and don't keep an idle run
-// alive.
+// CopyResults writes $BERTH_RESULTS in a run's container to w, as a tar archive. If running isn't nil, it lists files
+// elsewhere that will become results when the job ends, and the archive includes those too.
+//
+// Other workspace members can read results too, so these copies have separate limits and don't keep an idle run alive.
 func (s *Server) CopyResults(ctx context.Context, run string, running *outputs.Preview, w io.Writer) error {
 	args := []string{"tar-out", runtime.ResultsPath}
 	streams := process.ExecStreams{Stdout: w}

@@ -33,7 +33,8 @@ var (
 	serviceRequests = requestKind{"requests", 1024}
 	logRequests     = requestKind{"log streams", 64}
 
-	// busyConnections are those that a run is working on. Each of them already counts toward one of the limits above.
+	// busyConnections counts the connections on which a run is handling a request or a message. It needs no limit,
+	// because each of those connections already counts toward one of the limits above.
 	busyConnections = requestKind{"busy connections", math.MaxInt}
 )
 

@@ -69,6 +69,8 @@ func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortU
 		return nil, err
 	}
 
+	// A request to a service counts in OpenRequests right away. Other connections count only while they carry
+	// messages.
 	work := &work{begin: func() (func(), error) { return s.beginWork(run) }}
 	if use.IsRequest() {
 		if err := work.start(); err != nil {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// greetingTime is how long a new stream's messages are taken for its greeting. They don't count, or a forgotten tab
-	// that keeps reopening a stream would look busy.
+	// greetingTime is how long a new stream's messages are ignored, since servers often send a greeting. Otherwise, a
+	// forgotten tab that keeps reopening a stream would look busy.
 	greetingTime = time.Second
 	// maxResponseHeader limits how much of a response is read in search of the end of its headers.
 	maxResponseHeader = 256 << 10
@@ -25,8 +25,9 @@ const (
 // countedStream is a connection to a container's port that records user activity, which keeps the run from being
 // stopped as idle. Automatic polling, such as by a forgotten browser tab, doesn't count as activity.
 //
-// A request doesn't say whether it starts a stream, or whether that stream will carry a call's progress or only
-// heartbeats. So the response to each GET is copied to a goroutine that judges it (see watchResponse).
+// Some responses are streams that may never end, such as server-sent events. A request doesn't show whether its
+// response will be one, or whether that stream will carry real messages or only heartbeats. So the response to each
+// GET is copied to a goroutine that finds out (see watchResponse).
 type countedStream struct {
 	net.Conn
 	use     model.PortUse // what the connection is for, which determines what counts as activity
@@ -129,7 +130,8 @@ func (s *countedStream) watchResponse(path string, response io.Reader) {
 	}
 	s.isWebSocket.Store(upgraded)
 
-	// The stream may never end, so the request that opened it no longer counts indefinitely.
+	// A request normally counts as open until its connection closes, but a stream may never end. Calling extend puts a
+	// time limit on it, which each message then renews.
 	if s.use.IsRequest() {
 		s.work.extend()
 	}
@@ -147,6 +149,7 @@ func (s *countedStream) watchResponse(path string, response io.Reader) {
 	case upgraded:
 		polling.WatchWebSocket(buffered, onMessage)
 	case polling.IsCallResult(path):
+		// The client is waiting for the result of a call, so any bytes count, even heartbeats.
 		s.work.extend()
 		polling.WatchBytes(res.Body, s.work.extend)
 	default:

@@ -20,7 +20,8 @@ type work struct {
 	closed bool
 }
 
-// start counts the connection until it's closed, or until extend sets a time limit. Call it first, if at all.
+// start counts the connection as an open request until it's closed, or until extend sets a time limit. If it's called,
+// it must come before any other method.
 func (w *work) start() (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -29,8 +30,8 @@ func (w *work) start() (err error) {
 	return err
 }
 
-// extend counts a stream for the next streamQuietTime. It does nothing if the stream had gone quiet and its run is
-// stopping.
+// extend counts the connection as an open request for the next streamQuietTime, and no longer. It does nothing if the
+// connection doesn't count at the moment and its run is stopping.
 func (w *work) extend() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -52,7 +52,8 @@ func isBackgroundRequest(r *http.Request) bool {
 	return fromPage && !showsResponse(r)
 }
 
-// writeText sends an error as plain text. A web app doesn't know berth's JSON, so it would show it to its user as is.
+// writeText sends an error as plain text, for a web app's own scripts. They don't understand berth's JSON errors, and
+// would show the raw JSON to the user.
 func writeText(w http.ResponseWriter, status int, err error) {
 	w.Header().Set("Cache-Control", "no-store")
 	http.Error(w, model.ErrorOf(err).Message, status)

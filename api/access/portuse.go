@@ -8,8 +8,9 @@ import (
 	"berth/model"
 )
 
-// This file decides which requests were sent on purpose, and so wake a service. That's all that a request can tell.
-// How long it then keeps an instance busy depends on its response, which the node judges (see agent/runio/stream.go).
+// This file sorts requests into those that somebody sent on purpose (model.PortRequest), and polls, which a program
+// sends on its own (model.PortPoll). Only the first kind wakes a sleeping service. How long a request then keeps an
+// instance from going idle depends on the response, so the node decides that (see agent/runio/stream.go).
 
 // portUse says how a request to one of an instance's ports counts toward its idle timeout.
 func portUse(r *http.Request, inst *model.Instance) model.PortUse {
@@ -21,8 +22,9 @@ func portUse(r *http.Request, inst *model.Instance) model.PortUse {
 
 // serviceUse is like portUse, for a request that could wake a service.
 func (g *Gate) serviceUse(r *http.Request, inst *model.Instance) model.PortUse {
-	// A forgotten tab keeps reopening its WebSocket. A script's WebSocket looks the same, down to the Origin header,
-	// but comes with a key instead of a cookie.
+	// A browser's WebSocket never wakes a service, because a forgotten tab keeps reopening it. A script's WebSocket
+	// has the same headers, even Origin, so the only difference is that it's authenticated with a key instead of a
+	// cookie.
 	if isWebSocket(r) && hasBrowserSession(r) {
 		// The node can't see the messages of an encrypted connection, so it has to go by the amount of traffic.
 		if inst.Spec.Ports[0].Protocol == "HTTPS" {
@@ -43,8 +45,10 @@ func statusPaths(inst *model.Instance) []string {
 		paths = append(paths, probe.HTTPPath)
 	}
 
-	// Chat UIs keep asking for the list of models. It has to wake a service only if berth can't answer in its place.
-	if len(inst.Spec.Models) > 0 || !inst.Spec.IsService() {
+	// Chat UIs keep asking for the list of models, so that's a poll too. The exception is a service whose models berth
+	// doesn't know. berth can't answer in its place, so the request has to wake it.
+	onlyServiceCanAnswer := inst.Spec.IsService() && len(inst.Spec.Models) == 0
+	if !onlyServiceCanAnswer {
 		paths = append(paths, modelLists...)
 	}
 	return paths

@@ -40,8 +40,9 @@ func (g *Gate) callService(w http.ResponseWriter, r *http.Request, inst *model.I
 		isPage:  mount == "" && wantsPage(r),
 	}
 	conn, err := held.try(ctx, g.api.Cluster.View())
-	if conn == nil && err == nil {
-		// Go notices that a client has given up only after its body has been read.
+	mustWait := conn == nil && err == nil
+	if mustWait {
+		// Read the body before waiting, because net/http doesn't notice that a client has given up until then.
 		if err := g.bodies.readIfAtMost(w, r, maxHeldBody); err != nil {
 			return err
 		}
@@ -74,13 +75,14 @@ func (h *heldRequest) announceOutage(ctx context.Context) {
 		return
 	}
 
-	// The failure of a run has a notification of its own.
+	// Skip an outage that's already been announced. Also skip a failed run, which has a notification of its own.
 	outage := v.ServiceOutage(inst, g.api.Now())
 	if outage == nil || outage.Reason == model.OutageFailed || inst.AnnouncedOutage.Covers(outage.Reason, g.api.Now()) {
 		return
 	}
 
-	// The caller doesn't wait for the log. If the proposal fails, the next refused request repeats it.
+	// Propose in the background, so that the response isn't delayed. If that fails, the next refused request tries
+	// again.
 	g.flights.DoChan("outage of "+inst.ID, func() (any, error) {
 		cmd := &state.AnnounceOutage{ID: inst.ID, Reason: outage.Reason, Message: outage.Text.Message}
 		return g.api.Cluster.Propose(g.api.Shutdown, cmd, state.Caller{Role: model.RoleSystem})

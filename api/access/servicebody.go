@@ -128,7 +128,8 @@ func (h *heldBody) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Read gives up the memory along with the last byte, because the response can take much longer than the request.
+// Read implements io.Reader. It frees the memory as soon as the last byte is read, instead of when the request ends,
+// because the response can take a long time.
 func (h *heldBody) Read(p []byte) (int, error) {
 	n := copy(p, h.data)
 	h.data = h.data[n:]

@@ -14,14 +14,15 @@ import (
 	"berth/state"
 )
 
-// A request to a service is held until it has its own connection to a ready run. Until then nothing has been sent, so
-// every step can be retried. After that, nothing is: no request is ever delivered twice.
+// A service is an instance that sleeps while it's unused. A request to one is held, which means that it waits here,
+// until it has its own connection to a ready run. Nothing has been sent by then, so every step can be retried. Once
+// the request is sent, it's never retried, so it can't be delivered twice.
 
 const (
 	// maxInterruption is how long a request waits for a leader or for the service's node, e.g. while berthd restarts.
 	maxInterruption = 30 * time.Second
-	// maxBackoff is the longest restart backoff that a request waits out. It leaves the service three minutes of
-	// model.MaxServiceHold to start in.
+	// maxBackoff is the longest restart backoff that a request waits out. That leaves three minutes of the total wait,
+	// model.MaxServiceHold, for the service to start.
 	maxBackoff = 90 * time.Second
 	// maxWakes keeps one request from paying for start after start if each run is stopped before it's ready.
 	maxWakes = 3
@@ -83,7 +84,7 @@ func (h *heldRequest) try(ctx context.Context, v state.View) (net.Conn, error) {
 	if isReady(run) {
 		return h.connect(ctx, v, inst, run)
 	}
-	if !h.use.IsRequest() {
+	if !h.use.IsRequest() { // polls and reconnects neither wake the service nor wait for it
 		return nil, notReady(v, inst).Advise(adviceForPolls)
 	}
 
@@ -129,9 +130,9 @@ func (h *heldRequest) connect(
 	return nil, h.tolerate(err)
 }
 
-// wake starts a sleeping service. It proposes one command for all of a caller's requests.
+// wake starts a sleeping service. Concurrent requests from the same caller share one proposal.
 func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instance) error {
-	// Failed starts don't need this limit, because the state turns the service off after a few.
+	// maxWakes doesn't apply after a crash, because the state already turns a service off after a few failed starts.
 	last := v.Run(inst.Run)
 	if h.wakes >= maxWakes && !last.IsAsleepAfterCrash() {
 		return model.Errorf(model.CodeConflict, "service %s keeps getting stopped before it's ready (%s)",
@@ -141,7 +142,7 @@ func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instan
 	g := h.gate
 	by := h.caller.StateCaller()
 	_, err, _ := g.flights.Do(fmt.Sprint(inst.Run, by), func() (any, error) {
-		// Find refusals without the log, so that a client in a retry loop can't fill it.
+		// Try the command locally first, so that a client in a retry loop can't fill the Raft log with refusals.
 		cmd := &state.WakeService{ID: inst.ID}
 		if err := v.TryCommands(by, g.api.Now(), cmd); err != nil {
 			return nil, err
@@ -164,8 +165,8 @@ func (h *heldRequest) wake(ctx context.Context, v state.View, inst *model.Instan
 	return err
 }
 
-// checkProgress returns an error if a run that's queued, starting or stopping won't lead to a ready service while the
-// request can wait. The service stays on its way regardless.
+// checkProgress looks at a run that's queued, starting or stopping. It returns an error if the service won't be ready
+// before the request has to give up. The error only ends the request, and doesn't affect the run.
 func (h *heldRequest) checkProgress(v state.View, inst *model.Instance, run *model.Run) error {
 	if err := checkNode(v, inst, run); err != nil {
 		return h.tolerate(err)
@@ -227,7 +228,8 @@ func (h *heldRequest) checkQueue(v state.View, inst *model.Instance, run *model.
 	return err
 }
 
-// tolerate returns nil for an error that's worth waiting out, and err once the interruption has lasted too long.
+// tolerate records a failed step. It returns nil, so that the request keeps waiting, until steps have been failing for
+// maxInterruption. After that, it returns err.
 func (h *heldRequest) tolerate(err error) error {
 	// A service that's too busy to accept a connection is still making progress.
 	if h.interruptedSince.IsZero() || model.CodeOf(err) == model.CodeTooManyRequests {
@@ -275,7 +277,8 @@ func notReady(v state.View, inst *model.Instance) *model.Error {
 	return model.Errorf(model.CodeUnavailable, "service %s isn't ready (%s)", inst.Name, words.Reason(inst.Reason))
 }
 
-// queuedError is final, because an immediate retry would get the same answer. when describes the expected start.
+// queuedError returns the error for a service that's stuck in the queue. It's a FinalError, because an immediate retry
+// would get the same answer. when describes the expected start.
 func queuedError(inst *model.Instance, run *model.Run, when string) error {
 	name := model.ShellWord(model.OwnedRef(inst.Owner, inst.Name))
 	err := model.Errorf(model.CodeUnavailable, "service %s is queued (%s), and %s",

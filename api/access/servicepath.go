@@ -10,8 +10,9 @@ import (
 	"berth/state"
 )
 
-// Services are also reachable below two paths of berth's own hostname, which needs no wildcard DNS record. A container
-// then answers on berth's origin, so cookies are never accepted here, and responses are confined (mountProxy).
+// Besides its own hostname, a service is reachable under /services and /models on berth's hostname, which needs no
+// wildcard DNS record. That puts an untrusted container on berth's origin. So these paths never accept cookies, and
+// mountProxy sandboxes the responses.
 
 // IsServicePath reports whether a path, without a workspace prefix, leads to services.
 func IsServicePath(path string) bool {
@@ -194,7 +195,8 @@ func (g *Gate) ServiceInfo(ctx context.Context, v state.View, inst *model.Instan
 
 // serviceRef returns a service's name if that leads the caller in ctx to it, and otherwise its ID.
 func (g *Gate) serviceRef(ctx context.Context, v state.View, inst *model.Instance) string {
-	// The owner can always use the name, but she passes the URL of a shared service on to her colleagues.
+	// The URL of a shared service gets passed on to colleagues. They can't call the service by name if that name was
+	// already taken when it was shared.
 	if inst.IsShared() && !inst.HasSharedName {
 		return inst.ID
 	}

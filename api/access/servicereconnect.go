@@ -12,8 +12,8 @@ import (
 
 // When a service goes to sleep, its WebSockets and event streams are closed. Many clients then try to reopen them for
 // as long as they run, with requests that look exactly like their first. To keep those from waking the service, a
-// server remembers the streams that were closed. A script that's run anew differs from such a loop in that it comes
-// after a pause, or uses a new URL.
+// server remembers the streams that were closed. A request that comes after a long pause, or that uses a new URL,
+// isn't part of such a loop and does wake the service.
 //
 // This memory isn't replicated. After berthd restarts, a loop wakes its service once and is then known again.
 
@@ -22,7 +22,7 @@ const (
 	// minute.
 	reconnectPause = 5 * time.Minute
 	// newQueryPause is the same for a WebSocket whose query changes with each attempt, as Socket.IO's does. It's
-	// shorter, because a script that's run anew looks like that too.
+	// shorter, because a user who runs a script again also sends a new query.
 	newQueryPause = 90 * time.Second
 	// maxClosedStreams limits how many streams are remembered for each user.
 	maxClosedStreams = 2048
@@ -49,7 +49,7 @@ func streamIDs(r *http.Request, inst *model.Instance) []streamID {
 		url:    maphash.String(urlSeed, r.URL.RequestURI()),
 	}
 	if !isWebSocket(r) {
-		return []streamID{exact} // another query may well be another question
+		return []streamID{exact} // for other requests, a different query is probably a new request
 	}
 
 	samePath := exact
@@ -129,8 +129,11 @@ func (g *Gate) noteClosedStream(r *http.Request, service string) {
 
 	v := g.api.Cluster.View()
 	inst := v.Instance(service)
-	if inst == nil || inst.NextRun != "" { // after a restart, clients should reconnect
+	if inst == nil {
 		return
+	}
+	if restarting := inst.NextRun != ""; restarting {
+		return // after a restart, clients should reconnect
 	}
 
 	if run := v.Run(inst.Run); run != nil && run.Desired == model.RunDesiredStopped {

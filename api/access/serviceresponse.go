@@ -11,7 +11,9 @@ import (
 	"berth/model"
 )
 
-// serviceResponse writes a service's response, and prepares for what the client will do once that service is asleep.
+// serviceResponse wraps the writer for a service's response, so that the right requests wake the service after it goes
+// to sleep. It keeps browsers from caching pages, because reloading a page should wake the service. It also notices
+// when the service closes a stream, because the client's reconnects shouldn't (see servicereconnect.go).
 type serviceResponse struct {
 	http.ResponseWriter
 	request *http.Request
@@ -65,7 +67,7 @@ func (s *serviceResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 type clientSocket struct {
 	net.Conn
 	closedByService func()
-	firstToClose    sync.Once
+	firstToClose    sync.Once // used up by whichever side closes first
 }
 
 func (c *clientSocket) Read(p []byte) (int, error) {

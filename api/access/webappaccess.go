@@ -76,7 +76,8 @@ func canVisit(v state.View, caller Principal, inst *model.Instance) bool {
 // callers are given the secrets in a web app's URL, such as Jupyter's token.
 func canUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	// Restricted credentials don't qualify, because most web apps can make changes or even open a terminal.
-	if caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "" {
+	insideContainer := caller.Run != ""
+	if caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || insideContainer {
 		return false
 	}
 	if inst.IsSharedWith(caller.User) {

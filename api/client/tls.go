@@ -72,7 +72,8 @@ func (c *Client) CertificateIssuer() Issuer {
 	}
 }
 
-// watchCertificates makes connections with the given configuration record what CertificateIssuer needs.
+// watchCertificates changes config so that each connection records whether the daemon's certificate comes from the
+// cluster's own CA. CertificateIssuer reads the result.
 func (c *Client) watchCertificates(config *tls.Config) {
 	verify := config.VerifyConnection
 	if verify == nil {

@@ -63,6 +63,7 @@ func saveOnNode(
 		return saved, err
 	}
 
+	// The new image belongs to the caller, while its base image is looked up as the instance's owner.
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
 	instruction := model.SaveInstruction{
 		Owner: oci.Scope{
@@ -78,6 +79,8 @@ func saveOnNode(
 		return saved, err
 	}
 
+	// A setup image caches the result of the commands in berth.yaml. If the setup ran on an earlier setup's image, its
+	// variables replace the ones that the earlier setup added.
 	_, name := oci.CutScope(stored)
 	isSetup := setupcache.IsImage(name)
 	instruction.ReplacesSetupEnv = isSetup && c.Instance.Setup.IsUpdate()
@@ -105,8 +108,9 @@ func saveOnNode(
 	return saved, nil
 }
 
-// valuesToSearchFor returns the secrets that the node should look for in a container's changes while it saves them. It
-// can leave some out, because an image is searched for all of its owner's secrets before it's published or transferred.
+// valuesToSearchFor returns the secrets that the node should look for while it saves a container's changes. The list
+// needn't be complete, because an image is searched for all of its owner's secrets before it's published or
+// transferred.
 func valuesToSearchFor(v *api.View, c Container, isSetup bool) (map[string][]string, error) {
 	env := slices.Concat(c.Instance.Spec.Env, c.Spec.Env)
 	switch {

@@ -16,15 +16,20 @@ import (
 	"berth/state"
 )
 
-// This file finds the cached results of setups, and setup_save.go adds new ones. See guest/setup/DESIGN.md.
+// A setup is a job that runs the setup commands in berth.yaml, and whose result is cached as an image. An incremental
+// setup is split into steps, and can run on the image of an earlier setup that began with the same steps. That image
+// is its starting image.
+//
+// This file finds cached images, and setup_save.go adds new ones. See guest/setup/DESIGN.md.
 
-// PlanSetup adds the cache keys to a command that creates a setup job, and chooses its starting image. incremental is
-// nil if the setup isn't. PlanSetup does nothing for other commands.
+// PlanSetup adds the cache keys to a command that creates a setup job, and chooses the job's starting image. It does
+// nothing if cmd creates anything else. incremental is nil unless the setup is incremental.
 func PlanSetup(v *api.View, cmd *state.CreateInstance, incremental *model.IncrementalSetup) {
 	if cmd.Kind != model.KindJob || !setupcache.IsCommand(cmd.Spec.Command) {
 		return
 	}
 
+	// The key is a checksum of the job's settings and commands.
 	job := &model.Instance{
 		Workspace:   cmd.Workspace,
 		Owner:       v.Caller.User,
@@ -38,12 +43,14 @@ func PlanSetup(v *api.View, cmd *state.CreateInstance, incremental *model.Increm
 	settings := describeSettings(v, job)
 	cmd.Setup.Key = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q", settings, job.Spec.Command)))
 
+	// Starting images are only shared between single jobs that use the same job cache.
 	cache := v.SetupCacheID(job)
-	if incremental == nil || cache == "" || len(cmd.Ranks) > 0 || cmd.JobArray != nil {
+	hasParts := len(cmd.Ranks) > 0 || cmd.JobArray != nil
+	if incremental == nil || cache == "" || hasParts {
 		return
 	}
 
-	// Each checksum covers the earlier steps too, so that a single one identifies a prefix of the commands.
+	// Compute a checksum for each step. It covers the earlier steps too, so it identifies a prefix of the commands.
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%q %q", settings, cache)
 	for _, step := range incremental.Steps {
@@ -54,8 +61,10 @@ func PlanSetup(v *api.View, cmd *state.CreateInstance, incremental *model.Increm
 	if incremental.Rebuild {
 		return
 	}
+
+	// Start from the newest image that fits.
 	for image, name := range usableSetups(v, cmd.Workspace) {
-		// The job's volume would hide what the earlier setup wrote to that directory.
+		// If the earlier setup wrote to what's now the data directory, the job's volume would hide those files.
 		hidden := slices.Contains(name.Setup.Observation.ChangedDirs, cmd.Spec.DataDir())
 		if state.CanStartFrom(&cmd.Setup, name) && !hidden {
 			cmd.StartingImage = image
@@ -112,6 +121,7 @@ func isGenerated(job *model.Instance, variable process.EnvVar) bool {
 // Only the client can tell whether their files match too.
 func CachedSetups(v *api.View, workspace string, build *model.SetupBuild) (found []setupcache.CachedSetup) {
 	for image, name := range usableSetups(v, workspace) {
+		// A clean build is stored under Key, and one that ran on a starting image under ScopedKey.
 		if name.Setup.Key == build.Key || name.Setup.Key == build.ScopedKey() {
 			found = append(found, setupcache.CachedSetup{
 				Image:       image,
@@ -123,8 +133,8 @@ func CachedSetups(v *api.View, workspace string, build *model.SetupBuild) (found
 	return found
 }
 
-// usableSetups returns the caller's setup images that it can trust and that a node can get, newest first. Each comes
-// with the name that a request would use for it.
+// usableSetups returns the caller's setup images, newest first, leaving out those that the caller can't trust or that
+// no node can get. It yields each image's name as a request would give it, and its record in the state.
 func usableSetups(v *api.View, workspace string) iter.Seq2[string, *model.ImageName] {
 	owner := oci.Scope{Workspace: workspace, Owner: v.Caller.User}
 	return func(yield func(string, *model.ImageName) bool) {
@@ -149,7 +159,8 @@ func resolveUnbuiltSetup(v *api.View, owner oci.Scope, image string) error {
 	return nil
 }
 
-// checkSetupKept refuses to rerun a finished job whose setup image is gone. Other instances can't lose theirs.
+// checkSetupKept returns an error if inst is a finished job whose setup image has been removed. The setup image of any
+// other instance counts as in use, and so is never removed.
 func checkSetupKept(v *api.View, inst *model.Instance) error {
 	job := state.JobOf(v, inst)
 	hadSetupImage := setupcache.IsImage(inst.Spec.Image) && inst.Spec.AwaitedSetup() == ""

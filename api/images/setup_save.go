@@ -18,10 +18,18 @@ import (
 	"berth/state/memdb"
 )
 
+// A setup is a job that runs the setup commands in berth.yaml. This file saves its container as an image, for later
+// jobs to reuse. Some terms:
+//   - A step is one of the setup's commands.
+//   - A starting image is an earlier setup's image that a setup runs on instead of its base image. Such a setup is
+//     called an update.
+//   - A partial image is saved from a setup that failed. It can only serve as a starting image.
+//   - The report is a file that the setup leaves in its container, which describes what it did.
+
 // maxUnusedSetups is how many setup images a member keeps in a workspace, besides those that instances need.
 const maxUnusedSetups = 10
 
-// maxPartialSetups is how many images of failed setups a member keeps in a workspace.
+// maxPartialSetups is how many partial images a member keeps in a workspace.
 const maxPartialSetups = 3
 
 // SaveSetup saves the container of a setup job as an image, and has the state release the instances that wait for it.
@@ -77,27 +85,41 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 
 // checkWorthSaving returns an error if a setup's image couldn't be trusted.
 func checkWorthSaving(v *api.View, job *model.Instance, report *setupcache.Report) error {
-	// If the process that was killed was an installer rather than a compiler, a package is half installed.
+	// HasLeftovers means that the failed step had already installed some files. If that step was killed for lack of
+	// memory, it had no chance to clean up, and a package may be half installed.
 	run := v.Run(job.Run)
-	if run != nil && run.Reason == model.ReasonChildOOM && report.StartingImage.HasLeftovers {
+	ranOutOfMemory := run != nil && run.Reason == model.ReasonChildOOM
+	if ranOutOfMemory && report.StartingImage.HasLeftovers {
 		return model.Errorf(model.CodeConflict, "%s ran out of memory while installing files", job.Name)
 	}
 
-	// An update contains its base image, though it doesn't run under that image's digest.
+	// An update's image contains the base image too, so check that no admin has withdrawn (banned) that. saveOnNode
+	// only checks the image that the job ran on, which here is the starting image.
 	if job.Setup.IsUpdate() {
 		return v.CheckNotWithdrawn(job.Setup.BaseImage, job.Setup.BaseDigest)
 	}
 	return nil
 }
 
-// describeSetup returns the record for a setup's image.
+// describeSetup returns the record that later setups use to decide whether they can reuse a setup's image.
 func describeSetup(build *model.SetupBuild, report *setupcache.Report, notices []string) model.SetupImage {
-	image := model.SetupImage{Key: build.Key, Observation: report.Observation, Notice: strings.Join(notices, "; ")}
+	image := model.SetupImage{
+		Key:         build.Key,          // a checksum of the setup's settings and commands
+		Observation: report.Observation, // the files that the setup depended on
+		Notice:      strings.Join(notices, "; "),
+	}
+
+	// An update inherits files from its starting image, so it gets a key that only matches setups with the same job
+	// cache.
 	if build.IsUpdate() {
 		image.Key = build.ScopedKey()
 	}
-	if shared := report.StartingImage.SharedSteps(); shared > 0 && shared <= len(build.Steps) {
-		image.Step = build.Steps[shared-1]
+
+	// A later setup can start from this image if it begins with the same steps. Each checksum in build.Steps covers
+	// all steps up to its own, so the one for the last of those steps stands for them all.
+	stepCount := report.StartingImage.SharedSteps()
+	if stepCount > 0 && stepCount <= len(build.Steps) {
+		image.Step = build.Steps[stepCount-1]
 	}
 	return image
 }
@@ -132,12 +154,12 @@ func saveWithEviction(
 	stored := NameBeingSaved(v, c.Instance)
 
 	var saved model.SavedImage
-	var stranded []string
+	var stranded []string // finished jobs that can't restart, because their image was evicted
 	unused := unusedSetups(v, owner)
 	keep := maxUnusedSetups - 1 // the new image is unused too
 	if HasFailedRun(v, c.Instance) {
-		// The remains of a failed setup must not push out an image that jobs can use.
-		unused = slices.DeleteFunc(unused, func(n *model.ImageName) bool { return n.Setup.Key != "" })
+		// A partial image must not push out one that jobs can use, so it only evicts other partial images.
+		unused = slices.DeleteFunc(unused, isCompleteSetup)
 		keep = maxPartialSetups - 1
 	}
 
@@ -167,6 +189,9 @@ func saveWithEviction(
 	return saved.Image, notices, nil
 }
 
+// isCompleteSetup reports whether a setup image comes from a setup that succeeded. A partial image has no key.
+func isCompleteSetup(name *model.ImageName) bool { return name.Setup.Key != "" }
+
 // unusedSetups returns the setup images that no instance needs and that the caller can evict, in the order of eviction.
 func unusedSetups(v *api.View, owner oci.Scope) []*model.ImageName {
 	unused := slices.DeleteFunc(v.SetupImages(owner), func(n *model.ImageName) bool {
@@ -177,9 +202,16 @@ func unusedSetups(v *api.View, owner oci.Scope) []*model.ImageName {
 		return inUse || (fromInside && n.SavedBy != v.Caller.Instance)
 	})
 
-	// Images that were saved for an instance go first, and then the least recently used.
+	// Images that were saved from inside an instance go first. Within each group, the least recently used image goes
+	// first, which is the one that expires soonest.
+	group := func(n *model.ImageName) int {
+		if savedFromInside := n.SavedBy != ""; savedFromInside {
+			return 0
+		}
+		return 1
+	}
 	slices.SortFunc(unused, func(a, b *model.ImageName) int {
-		return cmp.Or(cmp.Compare(len(b.SavedBy), len(a.SavedBy)), a.ExpiresAt.Compare(b.ExpiresAt))
+		return cmp.Or(cmp.Compare(group(a), group(b)), a.ExpiresAt.Compare(b.ExpiresAt))
 	})
 	return unused
 }

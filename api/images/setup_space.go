@@ -13,15 +13,21 @@ import (
 	"berth/state"
 )
 
-// A setup can run for many minutes before its image is saved, so its dry run asks the node for its space first. The
-// image's size isn't known yet. So only a node without any space is a reason to refuse, and little space is a warning.
+// A setup is a job that runs the setup commands in berth.yaml, and is then saved as an image. That can take many
+// minutes, so users should hear beforehand if the image won't fit. Before a client submits a setup, it sends a dry
+// run, which returns a plan for the job. This file asks the planned node how much space is free, and adds any problem
+// to the plan.
+//
+// The image's size isn't known yet. The setup is therefore refused only if the node has no space at all. If the node
+// has little space, the user gets a warning.
 
 const (
 	// largeSetupBytes is about what installing PyTorch with CUDA writes to a setup's volume. Its image takes as much
 	// again: 3 GiB compressed, and 6 GiB unpacked.
 	largeSetupBytes = 10 << 30
 
-	// largeUpdateBytes is the same for an update, which is discarded if it rewrites over a tenth of its starting image.
+	// largeUpdateBytes is the same for an update, which is a setup that runs on an earlier setup's image. An update is
+	// discarded if it rewrites more than a tenth of that image.
 	largeUpdateBytes = largeSetupBytes / 10
 
 	// spaceTimeout keeps a slow node from holding up every command that has a setup.

@@ -13,9 +13,11 @@ type Dialer interface {
 	Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error)
 }
 
-// Dial connects through node. If the connection carries a request to a service, it counts as an open response until
-// it's closed. Once Finish has been called, Dial refuses a request that can be held with ErrRestarting. Other
-// connections still work, but nothing waits for them.
+// Dial connects to a port through node. If the connection carries a request to a service (model.PortRequest), it
+// counts as an open response until it's closed.
+//
+// Once Finish has been called, Dial refuses such requests with ErrRestarting, and the caller can wait and retry. Other
+// kinds of connections still work, but Finish doesn't wait for them.
 func (s *Responses) Dial(
 	ctx context.Context, node Dialer, run string, port int, use model.PortUse,
 ) (model.Stream, error) {
@@ -38,8 +40,8 @@ func (s *Responses) Dial(
 	return &watchedStream{Stream: stream, use: use, response: response}, nil
 }
 
-// watchedStream is a connection that carries HTTP. A node's agent sees only these bytes, so the kind of request is
-// taken from the first ones in each direction.
+// watchedStream is a connection that carries HTTP. A node's agent has only the raw bytes and no parsed request, so
+// watchedStream works out the kind of request from the first bytes in each direction.
 type watchedStream struct {
 	model.Stream
 	use        model.PortUse
@@ -57,8 +59,9 @@ func (s *watchedStream) Write(p []byte) (int, error) {
 func (s *watchedStream) noteRequest(head []byte) {
 	s.response.update(func() { s.response.isGet = bytes.HasPrefix(head, []byte("GET ")) })
 
-	// A page's background request can be worth waiting for too, such as the one on which Gradio sends a call's result.
-	// To a service, each has its own connection. To a notebook, they share connections that never end.
+	// A page's background request (model.PortPoll) can be worth waiting for too. For example, Gradio sends a call's
+	// result in response to one. But only wait if the request has its own connection, as requests to a service do.
+	// Requests to a notebook share connections, which never end.
 	hasOwnConnection := bytes.Contains(head, []byte("\r\nConnection: close\r\n"))
 	if s.use == model.PortPoll && hasOwnConnection {
 		_ = s.response.set.add(s.response) // fails only if it's too late to be waited for
@@ -69,7 +72,8 @@ func (s *watchedStream) Read(p []byte) (int, error) {
 	n, err := s.response.read(s.Stream, p)
 	s.firstRead.Do(func() {
 		// A WebSocket has no end to wait for, however busy it is.
-		if bytes.HasPrefix(p[:n], []byte("HTTP/1.1 101")) {
+		isWebSocket := bytes.HasPrefix(p[:n], []byte("HTTP/1.1 101"))
+		if isWebSocket {
 			s.response.End()
 		}
 	})

@@ -95,12 +95,13 @@ func (s *Responses) Finish(ctx context.Context) (unfinished int) {
 	}
 }
 
-// check counts the responses that are worth waiting for, and reports whether those that have ended had time to leave.
+// check counts the responses that are worth waiting for. flushed is true if the last one ended at least flushTime ago.
 func (s *Responses) check() (open int, flushed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// Forget an idle stream for good. Otherwise, the heartbeats of many streams would add up to endless activity.
+	// Once a stream is idle, forget it for good. Otherwise each heartbeat would make it count again, and with many
+	// streams there would never be a moment when all are idle.
 	for r := range s.open {
 		if r.isIdleStream() {
 			delete(s.open, r)

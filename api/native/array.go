@@ -18,7 +18,7 @@ import (
 // taskKey returns a sort key for a task's name. It puts task 9 before task 10, and doesn't change if the array is
 // renamed.
 func taskKey(name string) string {
-	index := name[strings.LastIndexAny(name, "_-")+1:]
+	index := name[strings.LastIndexAny(name, "_-")+1:] // the number at the end, such as 7 in "train_7"
 	return fmt.Sprintf("%09s", index)
 }
 
@@ -43,6 +43,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 		return
 	}
 
+	// Add up the tasks that are queued or on a node.
 	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
 	var earliest []model.Warning // the most urgent warning of any task, as a slice of at most one
 	preempted := taskSet{}
@@ -98,7 +99,8 @@ func addTaskWarnings(v *api.View, inst *model.Instance) {
 		return
 	}
 
-	latest := map[string]*model.Run{} // the latest run that had a process, keyed by the ID of its task or rank
+	// Find the latest run that had a process, for each task. If the tasks are gangs, find it for each rank.
+	latest := map[string]*model.Run{} // keyed by the ID of the task or rank
 	for run := range v.InstanceRuns(inst.ID) {
 		other := latest[run.Instance]
 		if !run.Times.Running.IsZero() && (other == nil || run.Attempt > other.Attempt) {
@@ -106,6 +108,7 @@ func addTaskWarnings(v *api.View, inst *model.Instance) {
 		}
 	}
 
+	// Count the tasks whose run had each problem.
 	startedOver := taskSet{}
 	cudaTooNew := taskSet{}
 	for id, run := range latest {

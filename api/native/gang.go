@@ -62,7 +62,7 @@ func representativeRank(v *api.View, gang *model.Instance, ranks []*model.Instan
 		}
 	}
 
-	// The warning must not hide why a gang has failed or was stopped.
+	// Look for a rank that can't use its GPUs, unless that warning would hide why the gang has failed or was stopped.
 	latest := v.Run(gang.Run)
 	if latest != nil && (latest.Phase == model.PhaseRunning || latest.Phase == model.PhaseSucceeded) {
 		for _, rank := range ranks {

@@ -16,9 +16,9 @@ import (
 	"berth/state"
 )
 
-// The leader saves the images of finished setup jobs. This is a duty of the API rather than of package leader, because
-// it shares nearly all of its code with `berth image save`. The state alone says what's left to do, so a new leader
-// simply starts over.
+// A setup job runs the setup commands in berth.yaml. When it has finished, the leader saves its container as an image.
+// That happens here rather than in package leader, because it shares nearly all of its code with `berth image save`.
+// The cluster's state says which saves are still due, so a new leader simply starts them over.
 
 const (
 	// leaderCheckInterval is how soon SaveSetups notices that this server has gained or lost the leadership.
@@ -40,10 +40,11 @@ func SaveSetups(ctx context.Context, s *api.Service) error {
 	var savers sync.WaitGroup
 	defer savers.Wait()
 
-	cancels := map[string]context.CancelFunc{} // of the current savers, by saveKey
+	cancels := map[string]context.CancelFunc{} // stops each save in progress; keyed by saveKey
 	for ctx.Err() == nil {
 		view := s.Cluster.View()
 
+		// Find the saves that are due. There are none unless this server is the leader.
 		wanted := map[string]*model.Instance{}
 		if s.Cluster.Status().Leader == s.NodeID {
 			for job := range view.SetupsToSave() {
@@ -51,6 +52,7 @@ func SaveSetups(ctx context.Context, s *api.Service) error {
 			}
 		}
 
+		// Cancel the saves that are no longer due, and start the new ones.
 		for key, cancel := range cancels {
 			if wanted[key] == nil {
 				cancel()
@@ -92,20 +94,22 @@ func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
 			return
 		}
 
-		// A failed setup often has nothing to save, and its user is waiting to hear of the failure.
+		// If the setup's own commands failed, the save gets only one attempt. Such a setup often has nothing to save,
+		// and its user is waiting to hear of the failure.
 		optional := images.HasFailedRun(v, job)
 
-		// A node that's down causes the same error every second.
+		// A node that's down causes the same error every second, so log that only once.
 		repeated := model.CodeOf(err) == model.CodeUnavailable && !attempts.unavailableSince.IsZero()
 		if !optional && !repeated {
 			s.Log.Warn("can't save setup image", "job", job.ID, "err", err)
 		}
 
+		// If it's time to give up, record the failure in the state.
 		why := attempts.add(err, time.Now())
 		if optional {
 			why = model.ErrorOf(err).Message
 		}
-		if why != "" {
+		if giveUp := why != ""; giveUp {
 			failure := &state.FinishSetup{Job: job.ID, Run: job.Run, Failure: why}
 			if err := images.ProposeAsLeader(ctx, v, failure); err == nil {
 				return
@@ -137,7 +141,7 @@ func (a *saveAttempts) add(err error, now time.Time) (why string) {
 		return "gave up after " + words.Duration(maxUnavailable) + ": " + problem.Message
 	}
 
-	// SaveSetup has already freed all the space that it could, so another attempt would only fail again.
+	// A lack of space is final right away, because SaveSetup has already freed all the space that it could.
 	a.failures++
 	if a.failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
 		return problem.Message
@@ -147,7 +151,7 @@ func (a *saveAttempts) add(err error, now time.Time) (why string) {
 
 // saveSetup makes one attempt to save a job's image.
 func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error) {
-	// Otherwise a bug would crash each new leader in turn.
+	// Turn a panic into an error. Every new leader repeats the save, so a bug would otherwise crash each one in turn.
 	defer func() {
 		if p := recover(); p != nil {
 			v.Log.Error("panic while saving a setup image", "job", job.ID, "panic", p, "stack", string(debug.Stack()))
@@ -155,7 +159,7 @@ func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error
 		}
 	}()
 
-	// A fenced node would only count as unavailable, but an operator has confirmed that it's off.
+	// Don't wait for a fenced node as for one that's merely unavailable. An operator has confirmed that it's off.
 	if node := nodeOfSetup(v, job); node != nil && !node.Reachable && !node.FencedAt.IsZero() {
 		return model.Errorf(model.CodeConflict, "node %s was fenced", node.Name)
 	}

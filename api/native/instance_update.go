@@ -37,7 +37,7 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 }
 
 func updateCommand(v *api.View, inst *model.Instance, req *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
-	spec, err := inst.RenderChange(req.Spec)
+	spec, err := inst.EscapeChange(req.Spec)
 	if err != nil {
 		return nil, err
 	}

@@ -118,7 +118,8 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 			return model.Errorf(model.CodeDenied, "the volume for %s now belongs to another job or user", c.title)
 		}
 
-		// Only the results that a user chose are inputs, even among one user's jobs.
+		// Pass on only the results that a user chose, even between one user's jobs. withheld is set if the job also
+		// has results that berth collected from its working directory by itself.
 		withheld := false
 		write := func(ctx context.Context, w io.Writer) (err error) {
 			const withCollected = false

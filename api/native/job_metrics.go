@@ -75,7 +75,8 @@ func listMetrics(
 	return page, nil
 }
 
-// hideCollectedFiles empties a summary's list of files if it includes any that berth collected by itself.
+// hideCollectedFiles empties a summary's list of files if it includes any collected ones. Those are files that berth
+// took from the job's working directory by itself, so even their names are private.
 func hideCollectedFiles(s *jobmetrics.Summary) {
 	if s.HasCollected {
 		s.Files = nil

@@ -143,9 +143,10 @@ func latestResultsRun(
 	v *api.View, job *model.Instance, report *jobmetrics.Report, volumes []*model.Volume,
 ) (run *model.Run, mayHaveResults bool) {
 	if report != nil {
-		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
-		// its log, and has no report for a later attempt until that attempt starts. A running job's outputs aren't in
-		// this kind of report.
+		// An empty report doesn't prove that the volume is empty, for three reasons:
+		//   - The node deletes a finished run's report along with its log.
+		//   - A later attempt has no report until it starts.
+		//   - The report leaves out the files that a running job has written outside $BERTH_RESULTS.
 		run = v.Run(report.Run)
 		hasStarted := !run.Phase.CanBecome(model.PhaseRunning)
 		return run, !report.IsEmpty() || hasStarted || run.Attempt > 1

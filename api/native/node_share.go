@@ -95,7 +95,8 @@ func warnAboutShares(v *api.View, s *model.Overview) {
 func warnAboutShareUsers(v *api.View, s *model.Overview, share *model.ShareOnNode) {
 	var removed, unknown []string
 	for _, user := range share.Users {
-		if state.NameInShares(v, user) == "" {
+		meansRemovedUser := state.NameInShares(v, user) == ""
+		if meansRemovedUser {
 			removed = append(removed, user)
 		} else if !v.IsUser(user) {
 			unknown = append(unknown, user)

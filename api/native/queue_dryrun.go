@@ -40,7 +40,8 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 		}
 	}
 
-	// The forecast assumes that the run starts now. Next to a denial, it would add a second date and a second fix.
+	// If the run is denied, keep only the rate. The price's forecast of how long the budgets will last assumes that
+	// the run starts now, and its date and advice would conflict with the denial's.
 	if out.Denied != "" && out.Price != nil {
 		out.Price = &model.RunPrice{Rate: out.Price.Rate}
 	}
@@ -56,6 +57,7 @@ func planInstance(
 		return nil, err
 	}
 
+	// Build the instance that the command would create.
 	w := v.Workspace(cmd.Workspace)
 	inst := &model.Instance{
 		Workspace:     w.ID,
@@ -87,6 +89,7 @@ func planInstance(
 	inst = inst.WithTimeLimits(w)
 	addArrayPrice(v, inst)
 
+	// Ask the scheduler where its first run would go.
 	run := &model.Run{
 		Phase:       model.PhasePending,
 		Workspace:   w.ID,
@@ -107,6 +110,7 @@ func planInstance(
 		images.CheckSetupSpace(ctx, v, inst, &cmd.Setup)
 	}
 
+	// An instance that has to wait for other jobs can't start now either, and that reason takes precedence.
 	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)
 	if err != nil {
 		return nil, err

@@ -36,13 +36,16 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, found.volume, send)
 }
 
-// results describes how to download a volume's $BERTH_RESULTS directory, where a job writes its output files.
+// results describes how to download a volume's $BERTH_RESULTS directory, which holds a job's output files. Besides the
+// files that the user chose, it may have collected files, which berth took from the job's working directory by itself.
+// Fewer callers can read those.
 type results struct {
 	volume  string       // the volume's ID
 	write   outputWriter // writes the results that the caller can read, as a tar archive
 	leftOut string       // names the outputs that berth couldn't add to the results, if any
 
-	// open returns a writer for the archive as its node or backup has it. Pass that to copyResults.
+	// open returns a writer for the unfiltered archive from the node or backup. It may include collected files even if
+	// withCollected is false, so pass it to copyResults, which removes them.
 	open func(withCollected bool) outputWriter
 
 	// outdated is true if only an outdated backup is available. In that case, write sends the backup and then returns
@@ -129,7 +132,8 @@ func copyResults(ctx context.Context, w io.Writer, from outputWriter, withCollec
 	return withheld, err
 }
 
-// leftOutOf names the outputs on a volume that aren't among its results, as far as the caller may know them.
+// leftOutOf names the files on a volume that berth left out of the job's results, or returns "" if there's nothing to
+// report. A caller who can't read collected files isn't told the names.
 func leftOutOf(v *api.View, volume *model.Volume) string {
 	outputs := v.OutputsOf(volume)
 	switch {

@@ -16,6 +16,8 @@ func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Requ
 	probe := &headerRecorder{header: http.Header{}}
 	mux.ServeHTTP(probe, r)
 	if probe.status != http.StatusMethodNotAllowed {
+		// A dialect (another product's API that berth implements) has its own list of paths. A path outside all of the
+		// APIs may have been meant for a service.
 		if d := api.RequestOf(r.Context()).Dialect; d != nil {
 			unknownPath = cmp.Or(d.UnknownPath, "path not found. For all paths, see GET "+d.DocumentPath())
 		} else if !strings.HasPrefix(r.URL.Path, api.BasePath) {

@@ -6,8 +6,8 @@ import (
 	"berth/api/inflight"
 )
 
-// trackResponse returns the transport with which a worker forwards r, and a function to call once the response has been
-// copied. A restart of this worker waits for the responses that come from containers.
+// trackResponse makes a restart of this worker wait for the response to r, if that response comes from a container. It
+// returns the transport to forward r with, and a function to call once the response has been copied to the client.
 func (a *API) trackResponse(r *http.Request, toServer http.RoundTripper) (_ http.RoundTripper, end func(), err error) {
 	if !a.isForContainer(r) {
 		return toServer, func() {}, nil
@@ -15,15 +15,15 @@ func (a *API) trackResponse(r *http.Request, toServer http.RoundTripper) (_ http
 
 	response, err := a.Responses.Add(r.Method == http.MethodGet)
 	if err != nil {
-		// Hold the request until berthd exits, as a gateway does. A client that's refused any earlier would use up its
-		// retries before berthd is back.
+		// berthd is restarting. Hold the request until berthd exits, because a client that's refused any earlier
+		// would use up its retries before berthd is back.
 		<-r.Context().Done()
 		return nil, nil, err
 	}
 	return trackedTransport{toServer, response}, response.End, nil
 }
 
-// trackedTransport forwards a single request.
+// trackedTransport forwards a single request, and keeps response informed about the answer's progress.
 type trackedTransport struct {
 	toServer http.RoundTripper
 	response *inflight.Response

@@ -93,8 +93,10 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 
-	// Inputs are the results of the jobs that this one depends on.
-	if len(inst.After) > 0 || inst.IsPart() {
+	// Inputs are the results of the jobs that this one depends on. A part of a job (a task of an array or a rank of a
+	// gang) may have inputs without any dependencies of its own.
+	mayHaveInputs := len(inst.After) > 0 || inst.IsPart()
+	if mayHaveInputs {
 		a.InputsMiB = view.InputsMiB(run)
 	}
 
@@ -188,12 +190,13 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 // openSecrets decrypts the instance's secrets and adds them to the assignment: the run's API token, the template's
 // secret variables, and any named secrets that the run uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
-	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
+	needsToken := a.Spec.API != ""
+	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && !needsToken {
 		return nil
 	}
 
 	a.Secrets = map[string]model.Secret{}
-	if a.Spec.API != "" {
+	if needsToken {
 		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster, a.Run)
 	}
 

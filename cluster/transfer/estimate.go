@@ -20,7 +20,8 @@ const (
 // estimateStoredMiB returns a low estimate of the space that an uncompressed blob takes up in a store. size must be at
 // least minSampledBytes. read returns the part of the blob at an offset.
 func estimateStoredMiB(size int64, read func(offset int64) ([]byte, error)) (int64, error) {
-	// Take one sample from each section. Its place is random, so that a misleading sample doesn't fail every retry.
+	// Divide the blob into equal sections, and compress one chunk of each. The chunk's offset is random, so that an
+	// unlucky choice doesn't make every retry fail too.
 	section := size / layerSamples
 	var sum, sumOfSquares float64
 	for i := range int64(layerSamples) {
@@ -38,6 +39,7 @@ func estimateStoredMiB(size int64, read func(offset int64) ([]byte, error)) (int
 	// Refusing a backup that fits is worse than trying one that doesn't, so go two standard errors below the mean.
 	mean := sum / layerSamples
 	variance := max(0, sumOfSquares/layerSamples-mean*mean)
-	ratio := max(0, mean-2*math.Sqrt(variance/layerSamples))
+	standardError := math.Sqrt(variance / layerSamples)
+	ratio := max(0, mean-2*standardError)
 	return int64(ratio*float64(size)) >> 20, nil
 }

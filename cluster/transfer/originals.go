@@ -71,7 +71,8 @@ func (a *attempt) openResults(ctx context.Context, node model.NodeService) (orig
 func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
 	volume := a.view.Volume(a.subject.ID)
 
-	// Find the last run that started on the volume. If there's none, go by whether the volume belongs to a job.
+	// Find the last run that started on the volume. If there's none, use a placeholder run, which counts as a job if
+	// the volume belongs to one.
 	lastRun := &model.Run{}
 	if volume.Job != "" {
 		lastRun.Kind = model.KindJob
@@ -133,8 +134,8 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 		return data, nil // always fits
 	}
 
-	// The store compresses what it gets, so a plain tar layer may take up far less than its size. Go by the content,
-	// since a manifest's media types can be wrong.
+	// The rest of this function sets storedMiB. The store compresses what it gets, so a plain tar layer may take up
+	// far less than its size. Tell the two kinds of layer apart by their first bytes, since media types can be wrong.
 	head, err := read(0)
 	if err != nil {
 		return original{}, err
@@ -144,6 +145,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 		return data, nil
 	}
 
+	// An estimate means reading samples, so skip it if the layer fits anyway or is small.
 	fitsUncompressed := mib <= state.SpaceForBackup(a.view, a.backup, a.to)
 	if fitsUncompressed || blob.Bytes < minSampledBytes {
 		return data, nil

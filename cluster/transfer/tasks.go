@@ -98,7 +98,7 @@ func findIncoming(view state.View) (tasks []task) {
 		if t.backupToRead != nil {
 			t.kind = kindRestore
 			t.from = t.backupToRead.Target
-		} else if move.Run != "" {
+		} else if runIsWaiting := move.Run != ""; runIsWaiting {
 			t.kind = kindAwaitedMove
 		}
 		tasks = append(tasks, t)
@@ -128,20 +128,23 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	return postponeCompetingLayers(view, tasks)
 }
 
-// postponeCompetingLayers returns the tasks without the backups of image layers that might not fit next to older ones
-// that are still being written. A backup's space only counts once it's complete, so otherwise all of them would be sent
-// in full, and the last ones rejected. When a postponed backup starts, it knows how much space is left.
+// postponeCompetingLayers returns the tasks that can start now. It holds back the backup of an image layer if the
+// target might not have space for it once the older layer backups are written.
+//
+// A backup's space only counts once it's complete. So if they all ran at once, every layer would be sent in full, and
+// the last ones would then be rejected. A backup that starts later knows how much space is really left.
 func postponeCompetingLayers(view state.View, tasks []task) (ready []task) {
 	slices.SortStableFunc(tasks, func(a, b task) int { return a.since.Compare(b.since) })
 
 	writingMiB := map[string]int64{} // by target
 	for _, t := range tasks {
-		// A blob below 1 MiB, such as a manifest, always fits.
+		// A blob below 1 MiB, such as a manifest, always fits. dataMiB is rounded up, so it's 1 for such a blob.
 		writesLayer := t.kind == kindBackup && t.subject.Kind == model.SubjectBlob && t.dataMiB > 1
 		if writesLayer {
 			olderMiB := writingMiB[t.to]
 			writingMiB[t.to] += t.dataMiB
-			if olderMiB > 0 && writingMiB[t.to] > state.SpaceForBackup(view, t.backup, t.to) {
+			hasCompetitors := olderMiB > 0
+			if hasCompetitors && writingMiB[t.to] > state.SpaceForBackup(view, t.backup, t.to) {
 				continue
 			}
 		}

@@ -46,8 +46,8 @@ func runTarOut(path string, w io.Writer) (code int) {
 	return code
 }
 
-// runTarResults is like runTarOut for $BERTH_RESULTS, but adds the files in dir that list names (see
-// archive.ListOutputs).
+// runTarResults writes $BERTH_RESULTS to w as runTarOut would, together with some of the files that the job wrote to
+// dir. It reads the names of those files from list (see archive.ListOutputs).
 func runTarResults(dir string, list io.Reader, w io.Writer) (code int) {
 	results := archive.Source{
 		Path:          process.ResultsPath,

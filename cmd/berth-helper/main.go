@@ -8,7 +8,7 @@
 //   - restore: puts back the files that those steps built, then execs PID 1
 //   - cd: changes to a subdirectory, then execs PID 1
 //   - log: writes container output; started by containerd's shim
-//   - activate: restores the container's environment after an entrypoint or a shell's startup files
+//   - activate: restores the container's environment after an entrypoint or a shell's startup files changed it
 //   - guard: enforces run deadlines (package guard)
 //   - layer: reads a container's changes for a saved image; started by berthd (package layerdiff)
 //   - find-secrets: scans a volume before a transfer; started by berthd (package layerdiff)

@@ -71,7 +71,8 @@ volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' back
 }
 
 // moveFiles moves the contents of the data directory into a new subdirectory and returns its path. Nothing is deleted,
-// because users may still need the volumes and backups. The lock, the stamp and previously moved files stay.
+// because users may still need the volumes and backups. Previously moved files stay where they are, and so do the lock
+// and the stamp, which identifies the data directory itself.
 func moveFiles(dir string) (to string, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -220,7 +221,7 @@ func stopGracefully(ctx context.Context, c config.Config, log *slog.Logger) erro
 		return err
 	}
 
-	// The host's containerd may also run the containers of another berthd.
+	// Unlike the bundled containerd (Own), the host's may also run the containers of another berthd.
 	if !choice.Own {
 		clusterID, err := lastClusterID(c)
 		if err != nil || clusterID == "" {

@@ -22,7 +22,8 @@ import (
 	"berth/internal/webproxy"
 )
 
-// configSetCommand returns "berthd config set", through which the doctor's advice changes settings.
+// configSetCommand returns "berthd config set". The fixes that "berth admin doctor" suggests use it to change
+// settings.
 func configSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set SETTING VALUE",
@@ -53,14 +54,14 @@ func configCopyProxyCommand() *cobra.Command {
 				Advise("Run this as root, and in the same way as the doctor. sudo drops variables unless you pass -E")
 		}
 
-		// Add to the operator's own exceptions instead of replacing them.
+		// If the config already lists hosts that bypass the proxy, add to that list instead of replacing it.
 		c, err := config.Load(version, *path, false /* required */, os.LookupEnv, nil)
 		if err != nil {
 			return err
 		}
 		if own := c.Env[webproxy.NoProxy]; own != "" {
 			both := map[string]string{webproxy.NoProxy: own + "," + variables[webproxy.NoProxy]}
-			variables[webproxy.NoProxy] = webproxy.FromVariables(both).NoProxy
+			variables[webproxy.NoProxy] = webproxy.FromVariables(both).NoProxy // normalizes the joined list
 		}
 
 		settings := map[string]any{}
@@ -72,8 +73,8 @@ func configCopyProxyCommand() *cobra.Command {
 	return cmd
 }
 
-// parseSetting returns text as a TOML value, such as a number or a list. Anything else is a string that needs no
-// quotes, and so is every variable under [env].
+// parseSetting parses text as a TOML value, such as a number or a list. If it isn't valid TOML, it's taken as a
+// string, so that users can leave out the quotes. The variables under [env] are always strings.
 func parseSetting(key, text string) any {
 	var parsed struct{ Value any }
 	if strings.HasPrefix(key, "env.") || toml.Unmarshal([]byte("Value = "+text), &parsed) != nil {
@@ -99,6 +100,7 @@ func editConfig(path string, settings map[string]any) error {
 		}
 	}
 
+	// Try the new text in a draft file, which then replaces the real one.
 	draft, err := writeDraft(path, text)
 	if err != nil {
 		return err
@@ -129,7 +131,8 @@ func writeDraft(path, text string) (string, error) {
 	return draft, durablefile.Write(draft, []byte(text))
 }
 
-// checkDraft loads a config file, and returns an error if berthd couldn't start with it.
+// checkDraft loads a config file, and returns an error if berthd couldn't start with it. movesData says that data_dir
+// is being set, in which case it also checks that berthd would accept the new directory.
 func checkDraft(path string, movesData bool) (config.Config, error) {
 	c, err := config.Load(version, path, true /* required */, os.LookupEnv, nil)
 	if err != nil {

@@ -19,7 +19,12 @@ import (
 	"berth/runtime/containerd"
 )
 
-// locationFile records where the data directory is. It's on the root disk, so it's there when the data's disk isn't.
+// Operators move the data directory by changing data_dir, or by putting a symlink or another disk at its path. Package
+// datadir notices that, and this file finishes the move: it shuts down whatever still uses the previous directory (the
+// original), and copies the files that the new one lacks.
+
+// locationFile records where the data directory is. It's on the root disk, so that it can be read even if the data
+// directory's disk isn't mounted.
 const locationFile = "/var/lib/berth.location"
 
 // stopAndMove is what the operator runs to move a data directory that containers are still using.
@@ -33,8 +38,8 @@ func isInstalled(c config.Config) bool {
 	return err == nil && c.DataDir == installed.DataDir && c.RunDir == installed.RunDir
 }
 
-// findMove returns nil if the data directory is the one that berthd used last. Otherwise the caller must close the
-// result.
+// findMove describes how the data directory has moved since berthd last ran, or returns nil if it hasn't. The caller
+// must close a result that isn't nil.
 func findMove(c config.Config) (*datadir.Move, error) {
 	if !isInstalled(c) {
 		return nil, nil //nolint:nilnil // only the installed berthd has a location file
@@ -45,7 +50,7 @@ func findMove(c config.Config) (*datadir.Move, error) {
 // openDataDir locks the data directory. If the directory has moved, it first finishes the move. It returns an error
 // rather than start without the node's data.
 func openDataDir(ctx context.Context, c config.Config, log *slog.Logger) (closeDir func(), err error) {
-	// Look before locking, which would create the directory beneath the mount point of a missing disk.
+	// Check for a move before locking. Locking creates the directory, which would be wrong if its disk isn't mounted.
 	move, err := findMove(c)
 	if err != nil {
 		return nil, err
@@ -73,10 +78,11 @@ func openDataDir(ctx context.Context, c config.Config, log *slog.Logger) (closeD
 		}
 	}
 
-	// berthd has to start on a full disk. But after a copy, an old stamp would make the next start copy again, over
-	// whatever has changed by then.
+	// Record that this directory is now in use. A failure is normally just a warning, because berthd has to start on a
+	// full disk. But it's fatal after a copy: the next start would copy the original again, over newer data.
 	use, err := datadir.Begin(locationFile, c.DataDir)
-	if err != nil && move != nil && move.HasOriginal() {
+	copied := move != nil && move.HasOriginal()
+	if err != nil && copied {
 		return nil, fmt.Errorf("record the new data directory: %w", err)
 	}
 	if err != nil {
@@ -94,10 +100,12 @@ func openDataDir(ctx context.Context, c config.Config, log *slog.Logger) (closeD
 // isUnused reports whether this is a single node that has never run anything.
 func isUnused(c config.Config) bool {
 	joinState, err := cluster.LoadJoinState(c.DataDir)
-	if err != nil || !joinState.IsAlone() || joinState.Address != "" {
+	acceptsOtherNodes := joinState.Address != ""
+	if err != nil || !joinState.IsAlone() || acceptsOtherNodes {
 		return false
 	}
 
+	// Any run leaves a volume or a log behind.
 	for _, dir := range []string{filepath.Join(volumesDir(c), "images"), filepath.Join(c.DataDir, "logs")} {
 		if files, _ := os.ReadDir(dir); len(files) > 0 { // a missing directory has no files
 			return false
@@ -122,6 +130,7 @@ func checkMove(move *datadir.Move) error {
 	return nil
 }
 
+// hasContainers reports whether containers may still be using the previous directory.
 func hasContainers(move *datadir.Move) bool {
 	volumes, err := move.Volumes()
 	return err != nil || len(volumes) > 0 || containerd.HasContainers(containerd.OwnDir(move.From))
@@ -138,6 +147,7 @@ func finishMove(ctx context.Context, c config.Config, move *datadir.Move, log *s
 			"from", move.From, "to", move.To)
 	}
 
+	// A long copy would exceed systemd's start timeout, so keep extending that while the copy makes progress.
 	var extended time.Time
 	extendStartTimeout := func() {
 		if time.Since(extended) > stopExtensionInterval {
@@ -148,7 +158,8 @@ func finishMove(ctx context.Context, c config.Config, move *datadir.Move, log *s
 	return move.Copy(ctx, extendStartTimeout)
 }
 
-// copyExtension is how long systemd waits after a copy last made progress. It includes the final sync and the start.
+// copyExtension is how long systemd waits for berthd after a copy last made progress. It must be enough for the final
+// sync and for the rest of the startup.
 const copyExtension = 30 * time.Minute
 
 // releasePrevious removes everything on the host that's tied to the previous directory, and kills its containers. It
@@ -198,6 +209,7 @@ func clearHostAfterMove(ctx context.Context, c config.Config, log *slog.Logger) 
 		return fmt.Errorf("berthd must be stopped first: it's still using %s", move.From)
 	}
 
+	// Clean up after the previous directory, which a newly mounted disk may be hiding.
 	err = move.Uncovered(func() error {
 		// Use the previous directory if it's still there, so that its containerd can stop the containers in order.
 		if move.HasOriginal() {
@@ -212,6 +224,8 @@ func clearHostAfterMove(ctx context.Context, c config.Config, log *slog.Logger) 
 	if err != nil || move.HasOriginal() {
 		return err
 	}
+
+	// The previous directory is gone, so clearHost hasn't run yet.
 	return clearHost(ctx, c, log)
 }
 

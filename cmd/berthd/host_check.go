@@ -49,7 +49,8 @@ func checkHostCommand() *cobra.Command {
 	return cmd
 }
 
-// checkDNS returns a check if containers can't resolve names. Only a running server can tell the doctor that itself.
+// checkDNS returns a warning if containers can't resolve names. The doctor also learns of that problem through the
+// API, but only if this node is a server and berthd is running.
 func checkDNS(c config.Config) []model.Check {
 	networks, err := network.New(c.ContainerNetwork(nil))
 	if err != nil || !isInstalled(c) {

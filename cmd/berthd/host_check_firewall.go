@@ -19,20 +19,26 @@ import (
 	"berth/runtime/network/hostfirewall"
 )
 
-// An opening is traffic that the host's firewall has to let through.
+// An opening is a kind of traffic that the host's firewall has to let through. Each one becomes a check in
+// "berth admin doctor".
 type opening struct {
-	check   string
-	subject string            // what the traffic is, for messages
-	status  model.CheckStatus // the check's status if the traffic is blocked
-	flows   []hostfirewall.Flow
+	check   string              // the check's name
+	subject string              // what the traffic is, for messages
+	status  model.CheckStatus   // the check's status if the traffic is blocked
+	flows   []hostfirewall.Flow // the sample connections to test
 
-	// guessed is the port of a flow that comes from an imaginary machine, because the real clients aren't known. The
-	// firewall may then be open to just those clients.
-	guessed int
-	// automatic is set if berthd puts a rule for the traffic at the top of iptables each time that it's needed.
+	// clientsUnknown is set if the real clients' addresses aren't known, so that the only flow comes from a made-up
+	// address. If that flow is blocked, the firewall may still be open to the real clients.
+	clientsUnknown bool
+	// port is the TCP port that those clients connect to. It's only set together with clientsUnknown.
+	port int
+
+	// automatic is set if berthd puts a rule for the traffic at the top of iptables whenever it's needed, so that
+	// iptables can't block it.
 	automatic bool
-	// ownRules returns the changes that berthd makes to iptables for the traffic, if they're still missing. They don't
-	// always help, because another program can put its own chains ahead of berth's later.
+
+	// ownRules returns the iptables rules that berthd would add for the traffic, given a listing of the current ones.
+	// The traffic is still tested with them, because another program may have put its own chains ahead of berth's.
 	ownRules func(listing string) string
 }
 
@@ -66,6 +72,7 @@ func findOpenings(c config.Config, peers []netip.Addr) (openings []opening) {
 		}
 	}
 
+	// The servers that this node knows about are peers too.
 	joinState, _ := cluster.LoadJoinState(c.DataDir) // berthd itself reports a damaged file
 	for _, server := range joinState.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {
@@ -75,12 +82,14 @@ func findOpenings(c config.Config, peers []netip.Addr) (openings []opening) {
 	slices.SortFunc(peers, netip.Addr.Compare)
 	peers = slices.Compact(peers)
 
+	// Where the clients aren't known, test with a made-up machine on this node's own network.
 	own, _ := netip.ParseAddrPort(joinState.Address) // invalid if the port is closed, or advertised by name
 	neighbor := hostfirewall.Neighbor(own.Addr())
 	clusterPort := publicPort(c.TLSListen)
 
-	// Workers only make outgoing connections.
-	if joinState.Role == trust.Server && joinState.Address != "" && clusterPort != 0 {
+	// Workers only make outgoing connections, so only a server needs its cluster port to be reachable.
+	portIsOpen := joinState.Address != "" && clusterPort != 0
+	if joinState.Role == trust.Server && portIsOpen {
 		purpose := "other nodes"
 		if c.TLS.API {
 			purpose = "the API and other nodes"
@@ -88,7 +97,7 @@ func findOpenings(c config.Config, peers []netip.Addr) (openings []opening) {
 
 		o := incoming("firewall-cluster", purpose, "tcp", clusterPort, peers...)
 		if len(o.flows) == 0 {
-			o = guess("firewall-cluster", purpose, clusterPort, neighbor)
+			o = fromUnknownClients("firewall-cluster", purpose, clusterPort, neighbor)
 		}
 		o.status = model.CheckFail
 		openings = append(openings, o)
@@ -99,10 +108,13 @@ func findOpenings(c config.Config, peers []netip.Addr) (openings []opening) {
 	openings = append(openings, gangs)
 
 	if port := publicPort(c.Metrics.Listen); port != 0 {
-		openings = append(openings, guess("firewall-metrics", "metrics", port, neighbor))
+		openings = append(openings, fromUnknownClients("firewall-metrics", "metrics", port, neighbor))
 	}
-	if port := publicPort(c.ACME.HTTPListen); port != 0 && len(c.ACME.Names) > 0 && c.ACME.DNSCommand == "" {
-		openings = append(openings, guess("firewall-acme", "ACME challenges", port, hostfirewall.Internet))
+
+	usesHTTPChallenges := len(c.ACME.Names) > 0 && c.ACME.DNSCommand == ""
+	if port := publicPort(c.ACME.HTTPListen); port != 0 && usesHTTPChallenges {
+		acme := fromUnknownClients("firewall-acme", "ACME challenges", port, hostfirewall.Internet)
+		openings = append(openings, acme)
 	}
 	return openings
 }
@@ -117,6 +129,7 @@ func publicPort(listen string) int {
 	return port
 }
 
+// incoming returns the opening for connections from peers to a port on this node.
 func incoming(check, purpose, protocol string, port int, peers ...netip.Addr) opening {
 	o := opening{check: check, subject: fmt.Sprintf("port %d/%s (%s)", port, protocol, purpose), status: model.CheckWarn}
 	for _, peer := range peers {
@@ -127,9 +140,11 @@ func incoming(check, purpose, protocol string, port int, peers ...netip.Addr) op
 	return o
 }
 
-func guess(check, purpose string, port int, client netip.Addr) opening {
-	o := incoming(check, purpose, "tcp", port, client)
-	o.guessed = port
+// fromUnknownClients returns the opening for a TCP port whose clients aren't known. standIn is a made-up client.
+func fromUnknownClients(check, purpose string, port int, standIn netip.Addr) opening {
+	o := incoming(check, purpose, "tcp", port, standIn)
+	o.clientsUnknown = true
+	o.port = port
 	return o
 }
 
@@ -178,9 +193,10 @@ func (o opening) test(ctx context.Context, rulesets []hostfirewall.Ruleset) mode
 	return check
 }
 
+// describeBlock says that r blocks the traffic. If it only blocks some of the peers, the text names one of them.
 func (o opening) describeBlock(r hostfirewall.Ruleset, blocked []hostfirewall.Flow) string {
 	text := r.Name + " blocks " + o.subject
-	if o.guessed == 0 && len(blocked) < len(o.flows) {
+	if !o.clientsUnknown && len(blocked) < len(o.flows) {
 		text += " from " + blocked[0].Peer().String()
 	}
 	if !r.SavesChanges(blocked[0]) {
@@ -195,15 +211,16 @@ const maxGuesses = 32
 // findAllowed looks for a network that the operator has opened the port to, if the port's clients aren't known. It
 // returns "" if there is none.
 func (o opening) findAllowed(ctx context.Context, r hostfirewall.Ruleset) string {
-	if o.guessed == 0 {
+	if !o.clientsUnknown {
 		return ""
 	}
 
+	// Try one address from each network that the rules mention.
 	var flows []hostfirewall.Flow
 	networks := map[hostfirewall.Flow]netip.Prefix{}
 	for _, prefix := range r.Networks() {
 		member, _ := hostfirewall.Member(prefix) // Incoming rejects an invalid address
-		if flow, ok := hostfirewall.Incoming("tcp", o.guessed, member); ok && len(flows) < maxGuesses {
+		if flow, ok := hostfirewall.Incoming("tcp", o.port, member); ok && len(flows) < maxGuesses {
 			flows = append(flows, flow)
 			networks[flow] = prefix
 		}

@@ -29,18 +29,20 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 		log.Error(doctor.WSLProblem)
 	}
 
-	// This isn't fatal either, because a server needs no containers to vote and to serve the API.
-	inContainer := doctor.ThisHost().ContainerProblem()
-	if inContainer.Message != "" {
-		log.Error(inContainer.Message)
+	// berthd can't start containers from inside an unprivileged one. That isn't fatal either, because a server can
+	// still vote and serve the API.
+	containerProblem := doctor.ThisHost().ContainerProblem()
+	unprivileged := containerProblem.Message != ""
+	if unprivileged {
+		log.Error(containerProblem.Message)
 	}
 
 	for {
 		err := serve(ctx, live, log)
-		if err != nil && !errors.Is(err, cluster.ErrRestart) && inContainer.Message != "" {
-			return message.Errorf("%s (%w)", inContainer.Brief(), err).Advise("%s", inContainer.Advice)
-		}
 		if !errors.Is(err, cluster.ErrRestart) {
+			if err != nil && unprivileged { // that's the likely cause
+				return message.Errorf("%s (%w)", containerProblem.Brief(), err).Advise("%s", containerProblem.Advice)
+			}
 			return err
 		}
 
@@ -55,9 +57,10 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 	}
 }
 
-// serve runs the daemon until ctx is done or a component fails. It then shuts down in this order: the responses from
-// services, the API, the agent (which manages this node's containers) and the leader's background work, Raft, and
-// finally the components that they depend on. Containers keep running unless the host is shutting down.
+// serve runs the daemon until ctx is done or a component fails. It first lets users' services finish their responses,
+// and then shuts down in this order: the API, the agent (which manages this node's containers) and the leader's
+// background work, Raft, and finally the components that they depend on. Containers keep running unless the host is
+// shutting down.
 func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) {
 	c := live.current()
 	unlock, err := openDataDir(ctx, c, log)
@@ -109,8 +112,9 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	return <-done
 }
 
-// runDaemon runs the daemon until it fails, or until ctx is done and the responses from services have finished. All of
-// its services keep running until then, including the one that resets systemd's watchdog.
+// runDaemon runs the daemon until it fails, or until ctx is done and users' containers have finished the responses
+// that they're sending. services are the daemon's own background loops. They all keep running until then, including
+// the one that resets systemd's watchdog.
 func (p *components) runDaemon(ctx context.Context, services []daemon.Service) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)

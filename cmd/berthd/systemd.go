@@ -51,8 +51,8 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	}
 }
 
-// usesUnit reports whether a berthd that systemd is running uses c's data directory. It assumes that the systemd unit
-// uses the one in the config file.
+// usesUnit reports whether systemd is running a berthd that uses c's data directory. It assumes that systemd's berthd
+// uses the directory in the default config file.
 func usesUnit(ctx context.Context, c config.Config) bool {
 	_, err := os.Stat("/run/systemd/system")
 	hasSystemd := err == nil

@@ -83,7 +83,7 @@ func (c *Config) validateShareUsers(s Share) error {
 			Advise("Put them in a workspace, and list that in workspaces")
 	}
 	for _, user := range *s.Users {
-		// A node's report has no room for longer names.
+		// The node reports these names to the cluster, which limits them to the length of a node ID.
 		if model.ValidateUser(user) != nil || len(user) > model.MaxNodeID {
 			return fmt.Errorf("config: [[share]] %s has an invalid user name: %q", s.Name, user)
 		}
@@ -100,18 +100,22 @@ func (c *Config) validateShareUsers(s Share) error {
 	return nil
 }
 
-// exposes reports whether s gives the files of a limited share to other users, in a way that can't be intended.
+// exposes reports whether s lets other users reach the files of limited, a share that has a list of users. It only
+// counts cases that the operator can't have intended.
 func (s Share) exposes(limited Share) bool {
 	if !isWithin(limited.Path, s.Path) {
 		return false
 	}
 
-	// Two shares of one directory are the way to have readers and writers, or to add a guest to a workspace's share.
+	// Operators share one directory twice to have separate readers and writers, or to add a guest to a workspace's
+	// share. So that's only a mistake if s gives everyone as much access as limited gives its users.
 	if s.Path == limited.Path {
 		openToAll := s.Users == nil && len(s.Workspaces) == 0
-		return openToAll && (limited.isReadOnly() || !s.isReadOnly())
+		givesLessAccess := s.isReadOnly() && !limited.isReadOnly()
+		return openToAll && !givesLessAccess
 	}
 
+	// s is a parent directory of limited, so all of its users must be on limited's list.
 	isUnlisted := func(user string) bool { return !slices.Contains(*limited.Users, user) }
 	return s.Users == nil || slices.ContainsFunc(*s.Users, isUnlisted)
 }

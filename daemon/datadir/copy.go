@@ -17,16 +17,23 @@ import (
 	"berth/internal/durablefile"
 )
 
-// Copy makes the new directory match the previous one, which it leaves as it is. Nothing may be using either of them.
+// Copy makes the new data directory match the original, which is the one that berthd used last. It doesn't change the
+// original. Nothing may be using either directory.
 //
-// It skips the files that the operator has already copied, and repairs what their tool left out: later changes, holes
-// and extended attributes. It can be interrupted and called again. It calls progress whenever it has done some work.
+// The operator may already have copied some or all of the files, for example with rsync. Copy skips those, but repairs
+// what such a tool leaves out: later changes, holes and extended attributes. It can be interrupted and called again.
+// It calls progress whenever it has done some work.
 func (m *Move) Copy(ctx context.Context, progress func()) error {
-	here := readStamp(m.To)
+	// The operator's copy includes the original's stamp, which shows when the copy was made.
+	copied := readStamp(m.To)
+	hasStamp := copied.ID != ""
+	copiedWhileRunning := copied.PID != 0
+	usedSinceCopy := copied != m.last.Stamp
+
 	c := copier{
 		from:     m.original,
 		to:       m.To,
-		outdated: here.ID != "" && (here != m.last.Stamp || here.PID != 0),
+		outdated: hasStamp && (usedSinceCopy || copiedWhileRunning),
 		links:    map[uint64]string{},
 		step: func() error {
 			progress()
@@ -37,13 +44,13 @@ func (m *Move) Copy(ctx context.Context, progress func()) error {
 	if err := c.emptyMountPoints(); err != nil {
 		return err
 	}
-	if m.original == "" {
+	if !m.HasOriginal() {
 		return nil
 	}
 
-	// Until Begin writes a new stamp, this one marks the directory as an outdated copy, so that an interrupted copy is
-	// neither used nor mistaken for another cluster.
-	if here.ID == "" {
+	// Write a stamp with the original's ID and a count of zero. If the copy is interrupted, that marks the directory
+	// as an outdated copy, so that it's neither used nor mistaken for another cluster's.
+	if !hasStamp {
 		if err := writeJSON(filepath.Join(m.To, StampFile), stamp{ID: m.last.Stamp.ID}); err != nil {
 			return err
 		}
@@ -59,16 +66,16 @@ func (m *Move) Copy(ctx context.Context, progress func()) error {
 }
 
 // A copier copies one directory tree into another. Its methods take paths relative to both. It never follows a symlink
-// in either tree, because unpacked images can contain any.
+// in either tree, because the symlinks in unpacked container images can point anywhere.
 type copier struct {
 	from, to string
 	outdated bool              // berthd has worked in the original since the operator copied it
 	links    map[uint64]string // the first copy of each file that has several names, by inode
 	aside    string            // the directory for files that are set aside, once there are any
-	step     func() error
+	step     func() error      // reports progress, and returns an error if the copy should stop
 }
 
-// notCopied lists the files that belong to a directory rather than to the node.
+// notCopied lists the top-level files that describe the data directory itself, rather than holding the node's data.
 var notCopied = map[string]bool{"lock": true, "lost+found": true, StampFile: true}
 
 func (c *copier) copyChildren(dir string) error {
@@ -89,8 +96,8 @@ func (c *copier) copyChildren(dir string) error {
 	return c.setAsideExtras(dir)
 }
 
-// emptyMountPoints sets aside what the operator's tool has copied out of volumes that were mounted. A volume isn't
-// mounted over existing files.
+// emptyMountPoints sets aside any files in the new directory's mount points. They're there if the operator made the
+// copy while volumes were mounted, and berthd won't mount a volume over existing files.
 func (c *copier) emptyMountPoints() error {
 	for _, pattern := range []string{"volumes/mounts/*", "volumes/caches/mounts/*"} {
 		mountPoints, _ := fs.Glob(os.DirFS(c.to), pattern) // the pattern is valid
@@ -106,11 +113,11 @@ func (c *copier) emptyMountPoints() error {
 	return nil
 }
 
-// setAsideExtras takes files out of the way that only the copy has.
+// setAsideExtras sets aside the files in dir that the copy has but the original doesn't. berthd deleted them after the
+// copy was made, and an old Raft segment or volume must not come back.
 //
-// In an outdated copy, berthd has deleted them since, and an old Raft segment or volume must not come back. In a
-// current copy they stay, because the operator may have begun to delete the original. So do files at the top, which may
-// not be berth's at all.
+// It does nothing if the copy is current, because then the operator may have begun to delete the original. It also
+// leaves the top directory alone, since extra files there may not be berth's at all.
 func (c *copier) setAsideExtras(dir string) error {
 	if dir == "." || !c.outdated {
 		return nil
@@ -133,7 +140,8 @@ func (c *copier) setAsideExtras(dir string) error {
 	return nil
 }
 
-// setAside moves a file of the copy into a subdirectory. It isn't deleted, because it may be the only one left.
+// setAside moves a file or directory in the copy to c.aside. It isn't deleted, because the data may exist nowhere
+// else.
 func (c *copier) setAside(name string) (err error) {
 	if c.aside == "" {
 		if c.aside, err = os.MkdirTemp(c.to, "before-move-"); err != nil {
@@ -148,6 +156,7 @@ func (c *copier) setAside(name string) (err error) {
 	return os.Rename(filepath.Join(c.to, name), target)
 }
 
+// copyEntry makes one file or directory tree in the copy match the original.
 func (c *copier) copyEntry(name string) error {
 	if err := c.step(); err != nil {
 		return err
@@ -163,22 +172,14 @@ func (c *copier) copyEntry(name string) error {
 		return nil // the new directory is inside the previous one
 	}
 
-	have, err := os.Lstat(target)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		err = c.create(source, target, want)
-	case err != nil:
-	case have.Mode().Type() != want.Mode().Type():
-		if err = c.setAside(name); err == nil {
-			err = c.create(source, target, want)
-		}
-	case !want.IsDir() && !isGoodCopy(have, want):
-		if err = os.Remove(target); err == nil {
-			err = c.create(source, target, want)
-		}
-	}
+	missing, err := c.clearMismatch(name, want)
 	if err != nil {
 		return err
+	}
+	if missing {
+		if err := c.create(source, target, want); err != nil {
+			return err
+		}
 	}
 
 	if want.IsDir() {
@@ -192,19 +193,38 @@ func (c *copier) copyEntry(name string) error {
 	return nil
 }
 
+// clearMismatch takes the copy's entry at name out of the way, unless it matches want, the original's entry. It
+// reports whether the entry is now missing from the copy.
+func (c *copier) clearMismatch(name string, want fs.FileInfo) (missing bool, err error) {
+	target := filepath.Join(c.to, name)
+	have, err := os.Lstat(target)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return true, nil
+	case err != nil:
+		return false, err
+	case have.Mode().Type() != want.Mode().Type():
+		return true, c.setAside(name)
+	case !want.IsDir() && !isGoodCopy(have, want):
+		return true, os.Remove(target)
+	}
+	return false, nil
+}
+
 func statOf(info fs.FileInfo) *syscall.Stat_t {
 	stat, _ := info.Sys().(*syscall.Stat_t) // always that type on Linux
 	return stat
 }
 
 // isGoodCopy reports whether a file has the size and time of its original, and takes about as much space. Without
-// --sparse, rsync fills the holes of a volume, which are most of it.
+// --sparse, rsync fills in a file's holes, and a volume's file is mostly holes.
 func isGoodCopy(have, want fs.FileInfo) bool {
-	const slackBlocks = 16 << 20 / 512
+	const slackBlocks = 16 << 20 / 512 // 16 MiB, in stat's 512-byte blocks
 	inflated := statOf(have).Blocks > 2*statOf(want).Blocks+slackBlocks
 	return have.Size() == want.Size() && have.ModTime().Equal(want.ModTime()) && !inflated
 }
 
+// create creates target as a copy of source, without its attributes. A directory is created empty.
 func (c *copier) create(source, target string, info fs.FileInfo) error {
 	stat := statOf(info)
 	switch info.Mode().Type() {
@@ -262,7 +282,8 @@ func (c *copier) copyContents(source, target string, size int64) (err error) {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", source, err)
 		}
-		if bytes.Count(block[:n], []byte{0}) < n {
+		allZeros := bytes.Count(block[:n], []byte{0}) == n
+		if !allZeros {
 			if _, err := out.WriteAt(block[:n], offset); err != nil {
 				return err
 			}
@@ -301,7 +322,8 @@ func isSameEntry(path string, info fs.FileInfo) bool {
 	return err == nil && os.SameFile(info, other)
 }
 
-// copyExtendedAttributes copies the attributes with which image layers hide directories and give programs capabilities.
+// copyExtendedAttributes copies a file's extended attributes. Image layers use them to hide directories in lower
+// layers, and to give programs capabilities.
 func copyExtendedAttributes(source, target string) error {
 	size, err := unix.Llistxattr(source, nil)
 	if size == 0 || errors.Is(err, unix.ENOTSUP) {

@@ -1,8 +1,8 @@
 // Package datadir notices when berthd's data directory has moved, or isn't there, and finishes the move.
 //
-// Two small files make that possible. The stamp, in the data directory, counts berthd's starts and stops. The location
-// file, on the root disk, has the same stamp and says where the directory was. Comparing them tells a current copy from
-// an outdated one, from another cluster's directory, and from an empty mount point.
+// Two small files make that possible. The stamp, in the data directory, has a random ID and counts berthd's starts and
+// stops. The location file, on the root disk, has the same stamp and says where the directory was. Comparing the two
+// shows whether a directory is a current copy, an outdated copy, another cluster's directory or an empty mount point.
 package datadir
 
 import (
@@ -108,8 +108,8 @@ func readStamp(dir string) stamp {
 
 // Use is one period during which berthd works in the data directory.
 type Use struct {
-	file string
-	last location
+	file string   // the path of the location file
+	last location // the contents of the location file
 }
 
 // Begin records in the location file that this process is now using dir. Every copy made before is then outdated.

@@ -23,10 +23,10 @@ type Move struct {
 	Refusal error
 	Fix     string
 
-	last     location
+	last     location // what the location file says about the previous directory
 	original string   // a path to the previous directory, or empty if it's gone
-	covered  bool     // another filesystem is mounted over the original
-	beneath  *os.File // keeps original valid in that case
+	covered  bool     // another filesystem is mounted over the previous directory
+	beneath  *os.File // if covered is set, the open mount through which original leads
 }
 
 // Inspect compares dir with the location file. It returns nil if dir is the directory that berthd used last, or if
@@ -39,33 +39,38 @@ func Inspect(locationFile, dir string) (*Move, error) {
 	}
 
 	here := readStamp(dir)
+	hasStamp := here.ID != ""
 	sameCluster := here.ID == last.Stamp.ID
 	samePlace := dir == last.Path && findPlace(dir) == last.Place
 	_, err := os.Stat(filepath.Join(dir, "node-id"))
-	hasNode := err == nil
+	hasNodeData := err == nil
 
 	switch {
 	case last.Path == "":
 		return nil, nil //nolint:nilnil // berthd has never run
 	case sameCluster && here.Count > last.Stamp.Count:
 		return nil, nil //nolint:nilnil // berthd ran here last, but couldn't write the location file
-	case samePlace && here == last.Stamp, samePlace && here.ID == "" && hasNode:
-		return nil, nil //nolint:nilnil // nothing has changed, or only the stamp was lost
+	case samePlace && here == last.Stamp:
+		return nil, nil //nolint:nilnil // nothing has changed
+	case samePlace && !hasStamp && hasNodeData:
+		return nil, nil //nolint:nilnil // only the stamp was lost
 	}
 
+	// Look for the previous directory to copy from, unless dir has another node's data, which a copy would overwrite.
 	m := &Move{From: last.Path, To: dir, last: last}
-	foreign := !sameCluster && (here.ID != "" || hasNode)
+	foreign := !sameCluster && (hasStamp || hasNodeData)
 	if !foreign {
 		m.findOriginal()
 	}
-	if sameCluster && m.original == "" {
+	if sameCluster && !m.HasOriginal() {
 		m.findRenamedOriginal()
 	}
 
 	// Whatever is missing or outdated can be copied from the original. Without one, dir has to be complete.
 	current := sameCluster && here.Count == last.Stamp.Count
 	switch {
-	case m.original != "" || current || last.Disposable:
+	case m.HasOriginal() || current || last.Disposable:
+		// berthd can start without losing anything.
 	case foreign:
 		m.refuse(locationFile, "holds another node's or cluster's data")
 	case sameCluster:
@@ -76,6 +81,7 @@ func Inspect(locationFile, dir string) (*Move, error) {
 	return m, nil
 }
 
+// refuse sets m.Refusal and m.Fix. problem says what's wrong with the new directory.
 func (m *Move) refuse(locationFile, problem string) {
 	where := m.last.Place.Path
 	advice := "Move that data back, or set data_dir to where it is now"
@@ -100,7 +106,8 @@ func (m *Move) findOriginal() {
 		return
 	}
 
-	// A copy of a single mount shows its files without the filesystems that are mounted on it.
+	// Clone the mount that the directory was on. A clone doesn't include the filesystems that are mounted on top, so
+	// it shows the files that they hide. It can be reached through /proc for as long as it's open.
 	fd, err := unix.OpenTree(unix.AT_FDCWD, m.last.Mount, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
 		return
@@ -127,6 +134,7 @@ func (m *Move) findRenamedOriginal() {
 	}
 }
 
+// isOriginal reports whether path has the stamp that berthd wrote last, and isn't the new directory itself.
 func (m *Move) isOriginal(path string) bool {
 	return readStamp(path) == m.last.Stamp && !isSameFile(path, m.To)
 }
@@ -155,6 +163,7 @@ func (m *Move) Volumes() ([]string, error) {
 	// A directory that's renamed takes its mounts along, so look in every place.
 	dirs := []string{m.last.Place.Path, m.original, findPlace(m.To).Path}
 
+	// Volumes and caches are loop devices, mounted at volumes/mounts/* and volumes/caches/mounts/*.
 	const loopMajor = 7
 	mounts, err := mountinfo.GetMounts(func(mount *mountinfo.Info) (skip, stop bool) {
 		isBelow := func(dir string) bool { return dir != "" && strings.HasPrefix(mount.Mountpoint, dir+"/volumes/") }
@@ -170,7 +179,7 @@ func (m *Move) Volumes() ([]string, error) {
 }
 
 // Uncovered calls work while the previous directory is visible at its path. If a filesystem has been mounted over it,
-// that one is taken away meanwhile, because there's no other way to unmount the volumes beneath.
+// Uncovered detaches that filesystem until work returns, because there's no other way to unmount the volumes beneath.
 func (m *Move) Uncovered(work func() error) error {
 	if !m.covered {
 		return work()
@@ -193,7 +202,8 @@ func (m *Move) Uncovered(work func() error) error {
 	return workErr
 }
 
-// RemoveFromOriginal deletes a file that berthd can recreate from the previous directory, if both still exist.
+// RemoveFromOriginal deletes a file in the previous directory, if it still exists. Use it only for files that berthd
+// can recreate.
 func (m *Move) RemoveFromOriginal(name string) error {
 	if m.original == "" {
 		return nil

@@ -29,7 +29,9 @@ const (
 
 // Install records the variables that select this process's Python environment, and installs the shell hooks that
 // restore them after startup files such as .bashrc. The container's PID 1 calls it, because it needs capabilities.
-// Errors are only returned if the container has its own Python, since there's no wrong Python to select otherwise.
+//
+// It only returns an error if the container has a custom Python. Otherwise, shells find the right Python even without
+// the hooks.
 func Install() error {
 	if os.Args[0] != process.HelperPath { // not in a container
 		return nil

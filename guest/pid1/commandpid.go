@@ -10,10 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A server that's killed leaves its PID file behind. Many servers, such as gunicorn, then refuse to start if that PID
-// exists and isn't their own. Threads take their IDs from the same counter as processes, and the Go runtime starts them
-// at unpredictable times. So init keeps its threads below a fixed ID, and the command gets the same PIDs on each start,
-// as it does under Docker.
+// This file gives a container's command the same PID on every start, as Docker does.
+//
+// That matters because a server that's killed leaves its PID file behind. Many servers, such as gunicorn, then refuse
+// to start if that PID exists and isn't their own. The PID could belong to one of init's threads, since threads take
+// their IDs from the same counter as processes, and the Go runtime starts them at unpredictable times. So init starts
+// all of its threads first, and then advances the counter to a fixed value.
 
 const (
 	// commandPID is the PID of a container's command. The IDs below it are for the threads of runc, of the steps that

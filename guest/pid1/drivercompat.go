@@ -21,14 +21,15 @@ import (
 // This file makes the same choice as the enable-cuda-compat hook of NVIDIA's container toolkit. It runs in the
 // container, because the image's files are untrusted.
 
-// compatDirs are where images keep the libraries. NGC's images use the second, and enable it in their shell's startup
-// files.
+// compatDirs are where images keep the libraries. Images from NVIDIA's NGC catalog use the second directory, and
+// enable it in their shell's startup files.
 var compatDirs = []string{"/usr/local/cuda/compat", "/usr/local/cuda/compat/lib.real"}
 
 // linkCompat points cudaversion.CompatDir under root at the image's forward-compatibility libraries, if they work with
 // the host's driver. getenv looks up one of the container's environment variables.
 func linkCompat(root string, getenv func(name string) string) error {
-	// An instance keeps its root filesystem, and its last start may have been with another driver.
+	// Remove any old link. An instance keeps its root filesystem, and its last start may have been with another
+	// driver.
 	link := filepath.Join(root, cudaversion.CompatDir)
 	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -38,8 +39,8 @@ func linkCompat(root string, getenv func(name string) string) error {
 		return nil
 	}
 
-	// Under Docker, LD_LIBRARY_PATH can enable libraries in another place, such as conda's cuda-compat. Here, the host's
-	// driver comes first in that list.
+	// An image may enable libraries in another place, such as conda's cuda-compat, by adding it to LD_LIBRARY_PATH.
+	// That alone has no effect in berth, which puts the host's driver first, so treat such directories as candidates.
 	requested := slices.DeleteFunc(filepath.SplitList(getenv("LD_LIBRARY_PATH")), func(dir string) bool {
 		return !filepath.IsAbs(dir) || !strings.Contains(dir, "compat")
 	})
@@ -61,7 +62,7 @@ func hasCompatFor(dir, driver string) bool {
 	version := strings.TrimPrefix(library, "libcuda.so.")
 
 	branches, ok := readSupportedBranches(filepath.Join(dir, library))
-	if !ok { // older libraries don't say
+	if !ok { // older libraries don't list the drivers that they work with
 		return cudaversion.Major(version) > cudaversion.Major(driver)
 	}
 	return slices.Contains(branches, cudaversion.Major(driver)) && cudaversion.Compare(version, driver) > 0
@@ -81,8 +82,8 @@ func findLibcuda(dir string) string {
 	return entries[0].Name()
 }
 
-// readSupportedBranches returns the driver branches that a libcuda says it works with, such as 535 and 550. ok is false
-// if it has no such note.
+// readSupportedBranches returns the driver branches (major versions, such as 535 and 550) that a libcuda works with.
+// The library lists them as JSON in an ELF note. ok is false if it has no such note.
 func readSupportedBranches(library string) (branches []int, ok bool) {
 	const (
 		headerSize = 12 // of an ELF note, which is followed by its owner's name and its content

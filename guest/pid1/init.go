@@ -61,10 +61,13 @@ func ParseArgs(args []string) (parsed Args, ok bool) {
 	}
 
 	// What's left must be "--", the entrypoint and a command of at least one word.
-	if len(args)-1 <= entrypointLen || args[0] != "--" {
+	if len(args) == 0 || args[0] != "--" {
 		return Args{}, false
 	}
 	args = args[1:]
+	if len(args) <= entrypointLen {
+		return Args{}, false
+	}
 	return Args{stop: stop, entrypoint: args[:entrypointLen], command: args[entrypointLen:]}, true
 }
 
@@ -119,10 +122,11 @@ type containerInit struct {
 	// plan decides which process gets which signal next. It's nil until the container starts stopping.
 	plan *stopPlan
 
-	// pauser pauses the processes that plan asks for.
+	// pauser and termWatcher are for distributed training, in which a launcher starts several processes called ranks.
+	// pauser pauses a launcher while its ranks save their work (see torchrun.go).
 	pauser pauser
 
-	// termWatcher watches the processes that plan expects somebody else to signal.
+	// termWatcher finds out whether a launcher has forwarded SIGTERM to its ranks (see lightning.go).
 	termWatcher termWatcher
 
 	// killAt is when init stops waiting for the processes that the command left behind. It's zero after SIGTERM,
@@ -197,7 +201,7 @@ func (c *containerInit) recordExit(pid int, status unix.WaitStatus) {
 	}
 }
 
-// recordStop handles a stop of a process that init is tracing.
+// recordStop handles a ptrace stop, which happens whenever a process that termWatcher watches receives a signal.
 func (c *containerInit) recordStop(pid int, status unix.WaitStatus) {
 	if gotTerm := c.termWatcher.resume(pid, status); gotTerm {
 		delete(c.plan.awaitingTerm, pid)
@@ -226,12 +230,13 @@ func (c *containerInit) stopProcesses() (done bool) {
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
 
-	// If a launcher is missing from live, the plan must know about the signals that it forwarded before it exited.
+	// Collect the latest ptrace stops first. A launcher may have forwarded SIGTERM just before it exited, and the plan
+	// would otherwise send its ranks a second one.
 	reap(c.recordExit, c.recordStop)
 	signals := c.plan.next(live, time.Now())
 
-	// Ranks are watched before their launcher can signal them. A launcher is paused before its ranks can exit, and has
-	// its own signal waiting when it resumes.
+	// The order matters. Start watching ranks before their launcher gets a signal to forward. Pause a launcher before
+	// its ranks are signaled and exit. Resume a launcher last, so that its own signal is already pending.
 	c.termWatcher.watch(c.plan.awaitingTerm)
 	c.pauser.pause(c.plan.paused)
 	for _, due := range signals {

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lightning's own launcher is the training script itself: it acts as rank 0, and starts the other ranks as its
-// children. What happens on SIGTERM depends on which part of Lightning the script uses:
+// PyTorch Lightning trains with one process per GPU, called a rank. It needs no separate launcher: the training script
+// acts as rank 0, and starts the other ranks as its children. What happens on SIGTERM depends on which part of
+// Lightning the script uses:
 //
 //   - The Trainer forwards the signal, and rank 0 may exit while the others are still saving. A second SIGTERM would
 //     then raise an exception in the middle of their save, because Lightning's handler tries to reach rank 0.
@@ -16,8 +17,10 @@ import (
 // The two look the same in /proc. So init watches whether the signal arrives (see termWatcher), and sends it to the
 // ranks that haven't had it by the time rank 0 exits. This was seen with Lightning 2.6.
 
-// expectForwarding counts the ranks that p has started as signaled, if p is rank 0 and has just been sent SIGTERM.
+// expectForwarding is called after p has been signaled. If p is rank 0 and its signal was SIGTERM, it may forward that
+// to the other ranks. So they're marked as signaled without being sent anything, and init starts watching them.
 func (r *stopRound) expectForwarding(p *process) {
+	// If one of p's children is rank 0, p is a separate launcher rather than Lightning.
 	children := r.children[p.pid]
 	launchesRankZero := slices.ContainsFunc(children, func(child *process) bool { return child.localRank == "0" })
 	if p.handled != unix.SIGTERM || launchesRankZero {
@@ -26,7 +29,8 @@ func (r *stopRound) expectForwarding(p *process) {
 
 	for _, child := range children {
 		isOtherRank := child.localRank != "" && child.localRank != p.localRank
-		if isOtherRank && child.handled != 0 {
+		hasHandler := child.handled != 0
+		if isOtherRank && hasHandler {
 			r.signaled[child.pid] = *child
 			r.awaitingTerm.add(child)
 		}
@@ -41,8 +45,10 @@ func (r *stopRound) signalAbandonedRanks(live []process) {
 			continue
 		}
 
-		rankZero := r.signaled[rank.pid].Parent
-		if !slices.Contains(r.children[rankZero], rank) {
+		// A process gets a new parent when its old one exits.
+		rankZeroPID := r.signaled[rank.pid].Parent
+		rankZeroExited := !slices.Contains(r.children[rankZeroPID], rank)
+		if rankZeroExited {
 			delete(r.awaitingTerm, rank.pid)
 			r.send(rank, unix.SIGTERM)
 		}

@@ -2,13 +2,14 @@ package pid1
 
 import "golang.org/x/sys/unix"
 
-// pauser stops the main thread of a process, and leaves its other threads running. SIGSTOP would stop them all, but
-// one of torchrun's threads serves the key-value store that ranks use to set up connections, even while they save.
+// pauser stops the main thread of a process, and leaves its other threads running. Init uses it to pause torchrun
+// while the training processes save their work (see torchrun.go). SIGSTOP won't do, because it stops all threads, and
+// one of torchrun's threads serves a key-value store that those processes still need.
 //
 // Only ptrace can stop a single thread, and it requires that all calls come from the same thread of init. The zero
 // value is ready to use.
 type pauser struct {
-	// attached says for each process that should be paused whether that worked. It's keyed by PID.
+	// attached has an entry for each PID that pause has tried. The value is true if ptrace could attach to it.
 	attached map[int]bool
 }
 
@@ -32,8 +33,8 @@ func (p *pauser) pause(processes startTimes) {
 	}
 }
 
-// resumeAllBut resumes the paused processes that aren't in keep. A thread can't be resumed until it has come to a stop,
-// in which case a later call tries again.
+// resumeAllBut resumes the paused processes that aren't in keep. That fails for a thread that hasn't come to a stop
+// yet, in which case a later call tries again.
 func (p *pauser) resumeAllBut(keep startTimes) {
 	for pid, attached := range p.attached {
 		if _, kept := keep[pid]; kept {

@@ -172,7 +172,7 @@ func (r *stopRound) signalTree(p *process) (running bool) {
 		return true
 	}
 
-	// A host of sessions is passed over even if it has a handler, since its exit would kill the programs below it.
+	// Skip an SSH server or an interactive shell even if it has a handler. Its exit would kill the programs below it.
 	isProgram := p.handled != 0
 	if isProgram && !p.hostsSessions() {
 		r.signalAfterDescendants(p)
@@ -208,9 +208,10 @@ func (r *stopRound) signalAfterDescendants(p *process) {
 	r.signal(p)
 }
 
-// signalPastLauncher signals the descendants of p that wouldn't get the stop signal properly by way of p, and reports
-// whether any of them is still running. Those are torchrun's ranks, and the programs that handle a custom stop signal
-// which p can't forward, because it has no handler for it.
+// signalPastLauncher signals those descendants of p directly that p can't be trusted to signal, and reports whether
+// any of them is still running. There are two kinds:
+//   - the training processes (ranks) that torchrun has started
+//   - programs that handle a custom stop signal, if p has no handler for that signal and so can't forward it
 func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	if r.isTorchrun(p) {
 		return r.signalRanks(p)

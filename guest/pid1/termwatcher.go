@@ -2,8 +2,8 @@ package pid1
 
 import "golang.org/x/sys/unix"
 
-// termWatcher finds out when processes receive SIGTERM, without changing what they receive. It traces their main
-// threads, which the kernel prefers for a signal that's sent to the whole process.
+// termWatcher finds out when processes receive SIGTERM, without changing what they receive. lightning.go explains why.
+// It traces only their main threads, which is where the kernel prefers to deliver a signal for the whole process.
 //
 // As with pauser, all calls must come from the same thread of init. The zero value is ready to use.
 type termWatcher struct {
@@ -34,7 +34,8 @@ func (w *termWatcher) resume(pid int, status unix.WaitStatus) (gotTerm bool) {
 	}
 
 	signal := status.StopSignal()
-	isJobControl := status>>16 == unix.PTRACE_EVENT_STOP // see "Group-stop" in ptrace(2)
+	event := status >> 16 // see "Group-stop" in ptrace(2)
+	isJobControl := event == unix.PTRACE_EVENT_STOP
 	switch {
 	case isJobControl && signal == unix.SIGTRAP: // SIGCONT has arrived
 		restartTracee(unix.PTRACE_CONT, pid, 0)

@@ -32,18 +32,21 @@ func (r *stopRound) signalRanks(torchrun *process) (running bool) {
 	return running
 }
 
-// signalRank signals a rank, or the program in it if it's a shell script. It reports whether that's still running.
+// signalRank signals the rank p or, if p is a shell script, the program that the script runs. It reports whether a
+// signaled process is still running.
 func (r *stopRound) signalRank(p *process) (running bool) {
-	if r.isSignaled(p) || p.handled != 0 {
+	hasHandler := p.handled != 0
+	if r.isSignaled(p) || hasHandler {
 		return r.signalTree(p)
 	}
 
-	// A rank without a handler must keep training, because the others can't finish their step without it. Its data
-	// loader's workers do have handlers for SIGTERM, but those only exit.
+	// A rank without a handler must keep training, because the others can't finish their step without it. So don't
+	// send SIGTERM to its children either. Its data loader's workers do have handlers, but those just make them exit.
 	if !p.isShell {
 		return r.signalPastLauncher(p)
 	}
 
+	// p is a shell script. Suspend it while its program saves, so that it doesn't go on to its next command.
 	for _, child := range r.children[p.pid] {
 		running = r.signalRank(child) || running
 	}
@@ -58,7 +61,7 @@ func (r *stopRound) signalRank(p *process) (running bool) {
 	return running
 }
 
-// resumeTorchrun removes the processes from r.paused whose ranks have finished saving.
+// resumeTorchrun removes each torchrun process from r.paused once its signaled ranks have all exited.
 func (r *stopRound) resumeTorchrun(live []process) {
 	stillPaused := startTimes{}
 	for i := range live {

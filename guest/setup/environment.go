@@ -41,13 +41,14 @@ func (env environment) list() []string {
 	return variables
 }
 
-// dropNodeValues removes what the scripts copied from the node's default variables, as in PIP_PROXY=$HTTPS_PROXY. The
-// image may run on other nodes, or after the defaults have changed. initial is the environment that the scripts got.
+// dropNodeValues removes the values that the scripts copied from the node's default variables ([env] in berthd.toml),
+// as in PIP_PROXY=$HTTPS_PROXY. They don't belong in the image, which may run on other nodes, or after the defaults
+// have changed. initial is the environment that the scripts started with. Its DefaultsVariable names the defaults.
 func (env environment) dropNodeValues(initial environment) {
 	for name := range strings.FieldsSeq(initial[process.DefaultsVariable]) {
 		nodeValue := initial[name]
 
-		// Keep only the hosts that the scripts added.
+		// In the list of hosts that bypass the proxy, keep only those that the scripts added.
 		if strings.EqualFold(name, "no_proxy") && env[name] != "" {
 			nodeHosts := strings.Split(nodeValue, ",")
 			added := slices.DeleteFunc(strings.Split(env[name], ","), func(host string) bool {
@@ -56,8 +57,10 @@ func (env environment) dropNodeValues(initial environment) {
 			env[name] = strings.Join(added, ",")
 		}
 
+		// Drop any variable that contains the node's value, but only if that's a URL or a file that berth provides.
 		// Other values, such as "1", could match by chance.
-		if strings.Contains(nodeValue, "://") || strings.HasPrefix(nodeValue, "/run/berth/") {
+		isDistinctive := strings.Contains(nodeValue, "://") || strings.HasPrefix(nodeValue, "/run/berth/")
+		if isDistinctive {
 			maps.DeleteFunc(env, func(_, value string) bool { return strings.Contains(value, nodeValue) })
 		}
 	}

@@ -13,8 +13,9 @@ var (
 	scratchNames = []string{".cache", "__pycache__"}                  // anywhere
 )
 
-// walkInstalledFiles calls visit with the size in bytes and the change time of each file that an update would inherit
-// from this container: those in the root filesystem, and those in environments.
+// walkInstalledFiles calls visit with the size in bytes and the change time of each file that a later setup would
+// inherit if it started from this container's image. Those are the files in the root filesystem, and those in
+// environments (directories of installed packages, such as .venv).
 func (b *build) walkInstalledFiles(visit func(size int64, changed time.Time)) {
 	skipped := []string{b.projectDir, b.dataDir(), b.stepsDir}
 	for _, dir := range scratchPaths {

@@ -22,8 +22,8 @@ import (
 // reads will count too.
 func (s *snapshot) usedInputs(opened map[string]bool) setupcache.Inputs {
 	var used setupcache.Inputs
-	var emptyFiles []string
-	skippedKinds := map[string]bool{}
+	var emptyFiles []string           // empty files that weren't opened
+	skippedKinds := map[string]bool{} // the kindPattern of each other file that wasn't opened
 	for name, e := range s.entries {
 		switch {
 		case e.isDir():
@@ -39,8 +39,9 @@ func (s *snapshot) usedInputs(opened map[string]bool) setupcache.Inputs {
 		}
 	}
 
-	// tar archives an empty file without opening it, so listing the file's directory counts as reading it. But a tool
-	// that has skipped other files of that kind was only looking around.
+	// tar archives an empty file without opening it, so an empty file counts as read if its directory was listed. But
+	// if a similar file in that directory wasn't read, the directory wasn't archived, and the empty file doesn't
+	// count.
 	for _, name := range emptyFiles {
 		if s.wasUsed(path.Dir(name)) && !skippedKinds[kindPattern(name)] {
 			used.Read = append(used.Read, name)

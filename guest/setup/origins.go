@@ -7,11 +7,14 @@ import (
 	"regexp"
 )
 
-// uv keeps an installed package whose version matches the lock file, even if the lock file now names another index for
-// it. That can happen without any change to the project's settings, because uv only applies those when it resolves the
-// dependencies again. So the lock files are compared as the scripts left them.
+// When a setup runs again on its earlier image (see update.go), uv keeps each installed package whose version matches
+// uv.lock, even if the lock file now names another package index for it. This file detects that, so that the setup can
+// start over with a clean build.
+//
+// The client can't detect it from the project's settings, because uv only applies a new index when it next resolves
+// the dependencies. So the lock files are compared after the scripts have run.
 
-// origins maps a package's name and version to the indexes that it's locked to.
+// origins maps each locked release (a project directory, package name and version) to the indexes that it comes from.
 type origins map[string]string
 
 // lockedPackage matches the start of a package in uv.lock, and captures its name, version and index.

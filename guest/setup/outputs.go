@@ -23,7 +23,7 @@ type manifest struct {
 	// a new subdirectory comes before its contents.
 	Outputs []output
 
-	// baseline is only set for a starting image.
+	// baseline is only set if later runs of an incremental setup can start from this image (see update.go).
 	baseline
 }
 
@@ -73,11 +73,12 @@ func isCondaEnv(dir string) bool { return exists(dir + "/conda-meta") }
 // saveOutputs finds everything that has changed since the snapshots were taken, moves it to b.builtDir so that it
 // becomes part of the image, and returns the manifest. It then deletes what's left of the uploaded project.
 //
-// linked lists the environments that are symlinks to where they're already saved.
+// linked lists the environments that were inherited from an earlier setup's image. They're already in b.builtDir, and
+// the scripts used them through symlinks (see linkEnvironments).
 func (b *build) saveOutputs(linked []string, snapshots ...*snapshot) (*manifest, error) {
 	m := &manifest{ID: rand.Text()}
 
-	// Discard anything else that the image or the scripts put here.
+	// Empty b.builtDir, except for the linked environments. The base image or the scripts may have put files there.
 	var kept []string
 	for _, name := range linked {
 		kept = append(kept, b.builtDir+name)
@@ -90,7 +91,9 @@ func (b *build) saveOutputs(linked []string, snapshots ...*snapshot) (*manifest,
 	if err := os.MkdirAll(builtProject, 0o755); err != nil { // #nosec G301 -- for the image's user
 		return nil, err
 	}
-	if err := copyOwner(b.projectDir, builtProject); err != nil { // so that an update can recreate an environment there
+
+	// The image's user must own it, so that a later setup that starts from this image can recreate an environment.
+	if err := copyOwner(b.projectDir, builtProject); err != nil {
 		return nil, err
 	}
 
@@ -183,7 +186,7 @@ func (b *build) saveDir(m *manifest, name string, info fs.FileInfo, existed bool
 
 	// Any other directory is saved empty. The walk goes on to save its contents one by one.
 	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindDirectory})
-	if exists(saved) { // it leads to a linked environment
+	if exists(saved) { // it was kept because it contains a linked environment
 		return nil
 	}
 	if err := copyParents(name, saved); err != nil {

@@ -14,17 +14,20 @@ import (
 	"strings"
 )
 
-// Python's installers judge an installed package by its name and version alone. This file finds the cases in which that
-// leaves an update with other files than a clean build would have.
+// An update runs a setup again on the image that it built before, called the starting image (see update.go). Python's
+// installers then skip each package whose name and version are already installed, even if its files ought to differ.
+// This file detects those cases, so that the setup can start over with a clean build.
 
 // packageArchive matches the name of a file that Python packages are installed from.
 var packageArchive = regexp.MustCompile(`\.(whl|zip|tar\.gz|conda|tar\.bz2)$`)
 
-// checkArchives returns an error if an uploaded package has been rebuilt under the same name, and so the same version.
+// checkArchives returns an error if an uploaded package file, such as a wheel, has new content but the same name. The
+// name includes the package's version number, so an installer would consider it installed already.
 func checkArchives(start *startingImage, project *snapshot) error {
-	for name, version := range start.Versions {
+	for name, earlierContent := range start.Versions {
 		current, exists := project.entries[name]
-		if exists && current.version != version && packageArchive.MatchString(name) {
+		contentChanged := exists && current.version != earlierContent
+		if contentChanged && packageArchive.MatchString(name) {
 			return fmt.Errorf("%s has changed without a new version", name)
 		}
 	}
@@ -46,7 +49,8 @@ type packageState struct {
 // packages holds the packages in a setup's Python environments, keyed by the path of their dist-info directory.
 type packages map[string]packageState
 
-// checkAgainst returns an error if a package that was already in earlier is no longer as a clean build would install it.
+// checkAgainst compares p with earlier, the packages in the starting image. It returns an error if the update has left
+// one of them in a state that a clean build wouldn't.
 func (p packages) checkAgainst(earlier packages) error {
 	for dir, now := range p {
 		before, existed := earlier[dir]
@@ -57,7 +61,8 @@ func (p packages) checkAgainst(earlier packages) error {
 			return fmt.Errorf("removing another package deleted files of %s", name)
 		}
 
-		// Asking for the release doesn't replace a fork that has the same version.
+		// The project has stopped asking for a source such as a fork, but the package still comes from there, because
+		// the fork has the same version as the official release.
 		if before.Requested && !now.Requested && now.Source == before.Source {
 			return fmt.Errorf("%s no longer comes from %s", name, before.Source)
 		}
@@ -97,11 +102,12 @@ func (b *build) readPackages(environments []string, instructions string) package
 	return found
 }
 
-// hasMissingFiles reports whether a file in the RECORD of a dist-info directory doesn't exist.
+// hasMissingFiles reports whether any of a package's files is missing. They're listed in the RECORD file in its
+// dist-info directory.
 func hasMissingFiles(distInfo string) bool {
 	file, err := os.Open(distInfo + "/RECORD") // #nosec G304 -- inside the user's container
 	if err != nil {
-		return false // conda leaves some out
+		return false // some conda packages have no RECORD
 	}
 	defer file.Close()
 

@@ -9,8 +9,12 @@ import (
 	"berth/model/setupcache"
 )
 
+// An incremental setup's progress is counted in steps. The root script is the first step, if there is one, and each
+// top-level command of the other script is another. Between those commands, the client inserts calls to the shell
+// function berth_checkpoint, which creates a file in stepsDir.
+
 // progress records how far a setup's scripts got, and when. Comparing its times with a file's change time tells whether
-// the scripts wrote the file, and whether a step did that before it failed.
+// the scripts wrote the file, and whether it was the failed step that wrote it.
 type progress struct {
 	started   time.Time
 	succeeded bool
@@ -40,17 +44,19 @@ func (b *build) finishRootStep() error {
 	if b.rootScript == "" {
 		return nil
 	}
-	defer time.Sleep(timestampTick)
+	defer time.Sleep(timestampTick) // so that the next step's files are newer
 	return os.WriteFile(b.stepFile(1), nil, 0o600)
 }
 
-// readProgress returns the progress of scripts that have ended. The scripts can forge it, but it only affects starting
-// images, which other repositories never use.
+// readProgress returns the progress of scripts that have ended. The scripts could forge it, but that's harmless: it
+// only decides which later setups can start from this image, and those are always from the same repository.
 func (b *build) readProgress(started time.Time, succeeded bool) *progress {
-	if succeeded { // no checkpoint follows the last step, or one that calls exit
+	// Don't count files after a success. The last step has no checkpoint, and a step that calls exit skips the rest.
+	if succeeded {
 		return &progress{started: started, succeeded: true, finished: setupcache.CountSteps(b.rootScript, b.script)}
 	}
 
+	// The failed step is the first one without a file. It started when the step before it finished.
 	p := &progress{started: started, failedStepStarted: started}
 	for {
 		info, err := os.Lstat(b.stepFile(p.finished + 1))

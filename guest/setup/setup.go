@@ -10,6 +10,9 @@
 //
 // [Restore] runs when a later container starts from that image, and puts the outputs back in place.
 //
+// A setup normally runs on its base image, which is called a clean build. An incremental setup can instead run on the
+// image of an earlier setup. That image is called the starting image, and such a run is an update.
+//
 // The scripts aren't trusted. Projects with the same setup command share a cache, so a hostile project that hid some
 // of its inputs could get its image used for other projects. See DESIGN.md.
 package setup
@@ -54,6 +57,9 @@ type build struct {
 	// killLeftovers kills any processes that the scripts left running. Tests replace it with a no-op.
 	killLeftovers func()
 }
+
+// isIncremental reports whether the setup is incremental. This run may be either a clean build or an update.
+func (b *build) isIncremental() bool { return b.mode != "" }
 
 // Run implements `berth-helper setup`, and returns its exit code. If a script fails, that is the script's exit code.
 // The arguments are the ones passed to setupcache.Command. Run must be called as root and as PID 1, in the uploaded
@@ -107,7 +113,7 @@ func (b *build) runAsJob() error {
 // run runs the scripts, saves their outputs, and writes the report that lists their inputs. If an incremental setup
 // fails, run still does all that for the steps that have finished.
 func (b *build) run() error {
-	start, err := b.takeStartingImage()
+	start, err := b.takeStartingImage() // empty in a clean build
 	if err != nil {
 		return fmt.Errorf("read the earlier setup's image: %w", err)
 	}
@@ -132,11 +138,13 @@ func (b *build) run() error {
 		return b.startOver(err)
 	}
 
+	// next says whether later setups can use this one's image as their starting image.
 	next := b.describeAsStartingImage(start, result.steps)
 	if result.scriptErr == nil {
 		return b.saveResult(start, result, next)
 	}
 
+	// The scripts failed, but the steps that did finish may be worth saving.
 	if next.FinishedSteps > 0 {
 		printNote("keeping what the setup has installed so far, to speed up the next try")
 		if err := b.saveResult(start, result, next); err != nil {
@@ -204,7 +212,7 @@ func (b *build) observeScripts(start *startingImage, project *snapshot) (*script
 	// Collect the inputs right away, because all later steps read or move the project's files.
 	result.inputs = project.usedInputs(opened)
 	result.steps = b.readProgress(started, result.scriptErr == nil)
-	if b.mode != "" {
+	if b.isIncremental() {
 		result.origins = project.readOrigins()
 		result.packages = b.readPackages(b.pythonPrefixes(start, result.env), b.readInstructions(result))
 	}
@@ -218,7 +226,7 @@ func (b *build) saveResult(start *startingImage, result *scriptResult, next setu
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
 	}
-	if next.FinishedSteps > 0 {
+	if isStartingImage := next.FinishedSteps > 0; isStartingImage {
 		built.baseline = b.measureBaseline(start, result)
 	}
 

@@ -12,15 +12,16 @@ import (
 	"berth/model/setupcache"
 )
 
-// An update runs all commands of an incremental setup again, on the image that an earlier setup built. This file
-// prepares such a run, and decides whether its result is as good as a clean build.
+// An update runs all commands of an incremental setup again, on the image that an earlier setup built (the starting
+// image). This file prepares such a run, and decides whether its result is as good as that of a clean build, which
+// runs on the base image. An environment is a directory of installed packages, such as .venv.
 
 // These limit how far updates can get from a clean build.
 const (
-	// An update can replace a tenth of what setups have installed.
+	// An update can replace or remove up to a tenth of the bytes that earlier setups have installed.
 	maxChangeDivisor = 10
 
-	// It can always replace this much, because the libraries that extensions are compiled against are larger.
+	// An update can always replace this many bytes. That's too little to be a library such as PyTorch.
 	smallChangeBytes = 10 << 20
 
 	// Each update adds a layer, and the files that it replaces still take up space in the older ones.
@@ -35,7 +36,7 @@ type baseline struct {
 	// TotalBytes is the size of the files in the image, and BaseBytes is the part that came from the base image.
 	TotalBytes, BaseBytes int64
 
-	// Versions holds the versions of the uploaded files that the setup read, by relative path.
+	// Versions identifies the content (see versionOf) of each uploaded file that the setup read, by relative path.
 	Versions map[string]string
 
 	// Updates is how many updates have led from a clean build to this image.
@@ -66,16 +67,16 @@ func (b *build) takeStartingImage() (*startingImage, error) {
 	return &start, readErr
 }
 
-// linkEnvironments makes the starting image's environments appear where the scripts created them. Moving one out of
-// the image's layer would copy all of it.
+// linkEnvironments puts a symlink to each of the starting image's environments at the path where the earlier setup
+// created it. It doesn't move them back, because moving a directory out of an image's layer copies all of it.
 //
-// The other outputs aren't restored, because a tool such as make would take them as current.
+// The earlier setup's other outputs aren't restored, because a tool such as make would consider them up to date.
 func (b *build) linkEnvironments(start *startingImage) error {
 	for _, out := range start.Outputs {
 		name := string(out.Path)
 		saved := b.builtDir + name
 
-		// An environment in a directory of credentials isn't saved with the image.
+		// saved may not exist, because directories that hold credentials are left out of images.
 		if out.Kind != kindEnvironment || !exists(saved) || !b.canLink(name) {
 			continue
 		}
@@ -97,17 +98,18 @@ func (b *build) linkEnvironments(start *startingImage) error {
 	return nil
 }
 
-// canLink reports whether an update should find the starting image's environment at name.
+// canLink reports whether it's safe to link the starting image's environment into place at name.
 func (b *build) canLink(name string) bool {
 	switch {
 	case filepath.Base(name) == "site-packages":
-		// This is only part of an installation. Its scripts are among the other outputs, and pip wouldn't create them
-		// again.
+		// This is only part of an installation. The packages' executables are elsewhere and aren't restored, and pip
+		// wouldn't create them again if it found the packages installed.
 		return false
 	case isInside(name, b.projectDir+"/.pixi"), isInside(name, b.dataDir()+"/.local"):
+		// Tools keep their own environments here, and don't mind if the parent directories already exist.
 		return true
 	case isInside(name, b.projectDir), isInside(name, b.dataDir()):
-		// If the scripts created the parent, perhaps with git clone, they must not find it there already.
+		// A missing parent is one that the scripts create, perhaps with git clone, which fails if it already exists.
 		return exists(filepath.Dir(name))
 	}
 	return false // it's in another template's data directory
@@ -153,6 +155,7 @@ func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 		}
 	}
 
+	// Measure how much of the starting image the scripts left untouched.
 	var kept int64
 	b.walkInstalledFiles(func(size int64, changed time.Time) {
 		if !changed.After(result.steps.started) {
@@ -160,23 +163,26 @@ func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 		}
 	})
 
-	// A large package such as PyTorch has changed, and installers don't recompile the extensions that depend on it.
+	// If they replaced a lot, a large package such as PyTorch has probably changed. Installers don't recompile the
+	// extensions that depend on it.
 	replaced := start.TotalBytes - kept
-	if replaced > max((start.TotalBytes-start.BaseBytes)/maxChangeDivisor, smallChangeBytes) {
+	installedBySetups := start.TotalBytes - start.BaseBytes
+	if replaced > max(installedBySetups/maxChangeDivisor, smallChangeBytes) {
 		return fmt.Errorf("the update replaced or removed %s", words.Bytes(replaced))
 	}
 
-	// For example, "python -m venv" refuses a symlink, and "git clone" refuses an existing directory.
+	// If a step that worked before now fails on the same files, it isn't safe to rerun. For example, "python -m venv"
+	// refuses a symlink, and "git clone" refuses an existing directory.
 	failedOldStep := result.scriptErr != nil && result.steps.finished < start.FinishedSteps
-	if failedOldStep && !result.readChangedFiles(start) {
+	if failedOldStep && !result.usedChangedFiles(start) {
 		return errors.New("a command that worked in a clean build fails in an update")
 	}
 	return nil
 }
 
-// readChangedFiles reports whether the scripts read a file that's different from what the starting image was built from.
-func (r *scriptResult) readChangedFiles(start *startingImage) bool {
-	for name, version := range r.readVersions() {
+// usedChangedFiles reports whether the scripts read a file that has changed since the starting image was built.
+func (r *scriptResult) usedChangedFiles(start *startingImage) bool {
+	for name, version := range r.versionsOfInputs() {
 		if start.Versions[name] != version {
 			return true
 		}
@@ -184,8 +190,8 @@ func (r *scriptResult) readChangedFiles(start *startingImage) bool {
 	return false
 }
 
-// readVersions returns the versions of the uploaded files that the scripts read, by relative path.
-func (r *scriptResult) readVersions() map[string]string {
+// versionsOfInputs returns the version (see versionOf) of each uploaded file that the scripts read, by relative path.
+func (r *scriptResult) versionsOfInputs() map[string]string {
 	versions := map[string]string{}
 	for _, name := range r.inputs.Read {
 		versions[name] = r.project.entries[name].version
@@ -193,15 +199,17 @@ func (r *scriptResult) readVersions() map[string]string {
 	return versions
 }
 
-// describeAsStartingImage returns what the report says about the use of this setup's image as a starting image.
+// describeAsStartingImage says how far this setup got, for later setups that start from its image. It returns the zero
+// value if none should.
 func (b *build) describeAsStartingImage(start *startingImage, steps *progress) setupcache.StartingImage {
 	// A failed setup is only worth saving if it got further than its starting image.
-	finished := steps.finished
-	if b.mode == "" || (!steps.succeeded && finished <= start.FinishedSteps) {
+	worthSaving := steps.succeeded || steps.finished > start.FinishedSteps
+	if !b.isIncremental() || !worthSaving {
 		return setupcache.StartingImage{}
 	}
 
-	image := setupcache.StartingImage{FinishedSteps: finished}
+	// Leftovers are files that the failed step installed before it failed.
+	image := setupcache.StartingImage{FinishedSteps: steps.finished}
 	if !steps.succeeded {
 		b.walkInstalledFiles(func(_ int64, changed time.Time) {
 			image.HasLeftovers = image.HasLeftovers || changed.After(steps.failedStepStarted)
@@ -213,7 +221,7 @@ func (b *build) describeAsStartingImage(start *startingImage, steps *progress) s
 // measureBaseline returns the baseline for a new starting image. Call it after the outputs are saved.
 func (b *build) measureBaseline(start *startingImage, result *scriptResult) baseline {
 	// The starting image's files count too, because a tool needn't read a package that it has already installed.
-	versions := result.readVersions()
+	versions := result.versionsOfInputs()
 	for name := range start.Versions {
 		versions[name] = result.project.entries[name].version
 	}

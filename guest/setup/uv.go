@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// uvVariables maps pip's variables for package sources to the ones that uv reads instead. The first is the current name.
+// uvVariables maps each of pip's variables for package sources to the ones that uv reads instead. In each list, the
+// first name is the one to recommend.
 var uvVariables = map[string][]string{
 	"PIP_INDEX_URL":       {"UV_DEFAULT_INDEX", "UV_INDEX_URL"},
 	"PIP_EXTRA_INDEX_URL": {"UV_INDEX", "UV_EXTRA_INDEX_URL"},
@@ -17,7 +18,8 @@ var uvVariables = map[string][]string{
 var usesUVPip = regexp.MustCompile(`\buv pip\b`)
 
 // adviceForUV returns a warning if a script installs with "uv pip" while a package source is only set for pip, and
-// otherwise "". `berth init` uses uv for pip projects, whose authors have no reason to know that it would go to PyPI.
+// otherwise "". `berth init` uses uv even for pip projects, whose authors may not know that uv ignores pip's variables
+// and would download from PyPI instead.
 func adviceForUV(script string, env environment) string {
 	if !usesUVPip.MatchString(script) {
 		return ""

@@ -73,6 +73,7 @@ func RequirementOf(env []string) Requirement {
 
 // shorten converts the value of a variable to the syntax of a Requirement.
 func shorten(expression string) string {
+	// Set aside the alternatives that name one brand on one driver branch, and keep the others as they are.
 	var alternatives []string
 	brands := map[int][]string{} // keyed by driver branch
 	for alternative := range strings.FieldsSeq(strings.ToLower(expression)) {
@@ -90,6 +91,7 @@ func shorten(expression string) string {
 		}
 	}
 
+	// Branches that allow the same brands can share one alternative, as in "brand=quadro|tesla,branch=535|550".
 	branches := map[string][]string{} // keyed by the list of brands
 	for _, branch := range slices.Sorted(maps.Keys(brands)) {
 		slices.Sort(brands[branch])
@@ -143,6 +145,7 @@ func (r Requirement) Advice(g GPU) string {
 		return "Use another image, or " + ignore + " to try anyway"
 	}
 
+	// An old GPU may not support the newest version that its driver does.
 	newest := g.CUDA
 	if major := g.NewestMajor(); major < Major(newest) {
 		newest = strconv.Itoa(major)
@@ -231,6 +234,7 @@ func (c condition) holdsForVersion(version string) bool {
 		return strings.HasPrefix(c.operator, "<") || c.operator == "!="
 	case order > 0:
 		return strings.HasPrefix(c.operator, ">") || c.operator == "!="
+	default: // the versions are equal
+		return strings.HasSuffix(c.operator, "=") && c.operator != "!="
 	}
-	return strings.HasSuffix(c.operator, "=") && c.operator != "!="
 }

@@ -23,9 +23,9 @@ const (
 	lengthIn2Bytes = 126
 	lengthIn8Bytes = 127
 
-	// In a short frame from a client, the mask comes next.
-	maskOffset = 2
-	maskLen    = 4
+	// Every frame starts with those two bytes. In a short frame from a client, the mask comes next.
+	fixedHeaderLen = 2
+	maskLen        = 4
 )
 
 // startsMessage reports whether a frame with this first byte starts a text or binary message.
@@ -36,11 +36,11 @@ func startsMessage(first byte) bool {
 
 // IsWebSocketClose reports whether data, a single write by either side, is exactly one close frame.
 func IsWebSocketClose(data []byte) bool {
-	if len(data) < maskOffset || data[0] != finalBit|opcodeClose {
+	if len(data) < fixedHeaderLen || data[0] != finalBit|opcodeClose {
 		return false
 	}
 
-	frameLen := maskOffset + int(data[1]&^maskedBit)
+	frameLen := fixedHeaderLen + int(data[1]&^maskedBit)
 	if data[1]&maskedBit != 0 {
 		frameLen += maskLen
 	}
@@ -49,7 +49,7 @@ func IsWebSocketClose(data []byte) bool {
 
 // IsWebSocketMessage reports whether a client's write begins with a text or binary frame that isn't a heartbeat.
 func IsWebSocketMessage(data []byte) bool {
-	const headerLen = maskOffset + maskLen // for a short frame from a client
+	const headerLen = fixedHeaderLen + maskLen // for a short frame from a client
 	if len(data) < headerLen || !startsMessage(data[0]) || data[1]&maskedBit == 0 {
 		return false
 	}
@@ -61,9 +61,10 @@ func IsWebSocketMessage(data []byte) bool {
 	}
 
 	// Unmask the payload.
+	mask := data[fixedHeaderLen:headerLen]
 	message := bytes.Clone(data[headerLen:])
 	for i := range message {
-		message[i] ^= data[maskOffset+i%maskLen]
+		message[i] ^= mask[i%maskLen]
 	}
 	return !isHeartbeat(message)
 }
@@ -107,6 +108,7 @@ func readFrameHeader(r io.Reader) (first byte, length int64, err error) {
 		return 0, 0, err
 	}
 
+	// The length takes one, two or eight bytes. Put them at the end of a 64-bit number.
 	var bigEndian [8]byte
 	switch header[1] {
 	case lengthIn2Bytes:

@@ -16,6 +16,7 @@ import (
 // TOML has many ways to write the same thing. So Set doesn't interpret the text, but tries the plausible edits until
 // one of them changes that setting and nothing else.
 func Set(text, path string, value any) (string, error) {
+	// Work out what the edited file has to decode to.
 	want := map[string]any{}
 	if err := toml.Unmarshal([]byte(text), &want); err != nil {
 		return "", err
@@ -55,9 +56,12 @@ func edits(text, table, key, line string) iter.Seq[string] {
 		text += "\n"
 	}
 	lines := slices.Collect(strings.Lines(text))
+
+	// splice returns the text with lines[from:to] replaced.
 	splice := func(from, to int, with string) string {
 		return strings.Join(lines[:from], "") + with + strings.Join(lines[to:], "")
 	}
+	// bare removes spaces and quotes, which TOML allows around keys.
 	bare := strings.NewReplacer(" ", "", "\t", "", `"`, "", "'", "").Replace
 
 	return func(yield func(string) bool) {
@@ -77,19 +81,26 @@ func edits(text, table, key, line string) iter.Seq[string] {
 			}
 		}
 
+		// Add a top-level key at the start, ahead of all tables.
 		if table == "" {
 			yield(line + text)
 			return
 		}
 
+		// Add the key below its table's header.
 		header := "[" + table + "]"
 		for i := range lines {
 			if strings.HasPrefix(bare(lines[i]), header) && !yield(splice(i+1, i+1, line)) {
 				return
 			}
 		}
-		if yield(text + "\n" + header + "\n" + line) {
-			yield(table + "." + line + text) // the table's other keys are dotted too
+
+		// Add the table at the end.
+		if !yield(text + "\n" + header + "\n" + line) {
+			return
 		}
+
+		// A table that's made of dotted keys can't get a header, so add another dotted key.
+		yield(table + "." + line + text)
 	}
 }

@@ -20,12 +20,12 @@ var URLVariables = []string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"}
 // IsURLVariable reports whether name is one of URLVariables, in either case.
 func IsURLVariable(name string) bool { return slices.Contains(URLVariables, strings.ToUpper(name)) }
 
-// Merge returns the corrections, as NAME=value pairs, for an environment that's made of layers. Each layer is a list
-// of such pairs that overrides the layers before it.
+// Merge returns the proxy variables, as NAME=value pairs, to set on top of an environment that's made of layers. Each
+// layer is a list of such pairs that overrides the layers before it.
 //
-// A layer that sets one spelling of a proxy's variable overrides both. If there is a proxy in the end, NO_PROXY lists
-// the hosts of all layers, followed by direct.
-func Merge(direct []string, layers ...[]string) []string {
+// A layer that sets one spelling of a proxy's variable overrides both. If any proxy is left after all layers, NO_PROXY
+// lists the hosts from every layer's NO_PROXY, followed by directHosts.
+func Merge(directHosts []string, layers ...[]string) []string {
 	urls := map[string]string{}
 	var hosts []string
 	for _, layer := range layers {
@@ -42,23 +42,24 @@ func Merge(direct []string, layers ...[]string) []string {
 		hosts = slices.Concat(hosts, splitHosts(values["no_proxy"]), splitHosts(values[NoProxy]))
 	}
 
-	var corrections []string
+	var merged []string
 	hasProxy := false
 	for _, name := range slices.Sorted(maps.Keys(urls)) {
-		corrections = append(corrections, name+"="+urls[name])
+		merged = append(merged, name+"="+urls[name])
 		if urls[name] != "" {
 			hasProxy = true
 		}
 	}
 	if !hasProxy {
-		return corrections
+		return merged
 	}
 
-	list := joinHosts(append(hosts, direct...))
-	return append(corrections, NoProxy+"="+list, "no_proxy="+list)
+	list := joinHosts(append(hosts, directHosts...))
+	return append(merged, NoProxy+"="+list, "no_proxy="+list)
 }
 
-// override updates urls[name] from a layer. The other spelling counts only if name has a value to replace.
+// override sets urls[name] to the layer's value. If the layer has only the other spelling, that value is used instead,
+// but only to replace one from an earlier layer.
 func override(urls, layer map[string]string, name, otherSpelling string) {
 	if value, ok := layer[name]; ok {
 		urls[name] = value

@@ -6,13 +6,16 @@ import (
 	"strings"
 )
 
+// A document is a file that setups normally have no use for, such as a figure. Adding one shouldn't rerun a setup, so
+// this file removes documents from an upload before its digest is computed.
+
 // documentExtensions are those of notes, figures, data and results. Build tools don't search for such files, though
 // they may copy them along with everything else in a directory.
 var documentExtensions = setOf(strings.Fields(
 	".md .rst .pdf .tex .ipynb .log .png .jpg .jpeg .gif .svg .csv .tsv .jsonl .parquet .npy .npz .pt .ckpt .safetensors"))
 
-// topLevelExtensions are those of other files that only matter at the top of a project if the setup reads their kind.
-// Elsewhere, a directory's first script can make it a package.
+// topLevelExtensions are those of files that count as documents only in the project's top directory. In any other
+// directory, adding the first script can turn it into a package.
 var topLevelExtensions = setOf([]string{".py", ".sh", ".berthignore"})
 
 // isDocument reports whether a file is one that setups normally have no use for.
@@ -25,8 +28,7 @@ func isDocument(name string) bool {
 // withoutDocuments returns tree without the documents that can't matter to the setup. Nearly every setup lists the
 // project's top directory, if only because Python does, and the first figure or script there shouldn't rerun it.
 func (s *selector) withoutDocuments(tree Tree) Tree {
-	// A setup may be copying any directory in which it has read a file. At the top, reading a requirements file or a
-	// README is normal, so only source code, or berth's own settings, suggest that.
+	// Find the directories that the setup may be copying whole, and the kinds of files that it may be searching for.
 	copied := map[string]bool{}
 	readKinds := map[fileKind]bool{}
 	for name := range tree {
@@ -40,12 +42,15 @@ func (s *selector) withoutDocuments(tree Tree) Tree {
 			readKinds[kind] = true
 		}
 
+		// Reading any file in a subdirectory suggests a copy. In the top directory, it's normal to read a requirements
+		// file or a README, so only source code or berth.yaml does.
 		isSource := kind.extension == ".py" && !hasConventionalName(name)
 		if kind.dir != "." || isSource || name == "berth.yaml" {
 			copied[kind.dir] = true
 		}
 	}
 
+	// A document matters if the setup used it or others of its kind, or may be copying a directory that it's in.
 	matters := func(name string) bool {
 		kind := kindOf(name)
 		if !isDocument(name) || s.isRead(name) || readKinds[kind] || s.isProbed(name) {

@@ -65,10 +65,13 @@ func kindOf(name string) fileKind {
 func (in Inputs) Digest(tree Tree) string {
 	s := newSelector(in)
 	tree = s.withoutDocuments(tree)
+
+	// The digest covers a set of facts about the tree, each written as a sentence.
 	facts := map[string]bool{}
 	addFact := func(format string, args ...any) { facts[fmt.Sprintf(format, args...)] = true }
 
-	// If the setup read a file that it may have found by its extension, it would probably read a new one too.
+	// Record the content of the files that the setup read. If it may have found one by its extension, it would probably
+	// read a new file of that kind too.
 	readKinds := map[fileKind]bool{}
 	var unread []string
 	for name, version := range tree {
@@ -83,6 +86,7 @@ func (in Inputs) Digest(tree Tree) string {
 		}
 	}
 
+	// Record what the setup could see of the other files: their extensions, and sometimes their names.
 	for _, name := range unread {
 		kind := kindOf(name)
 		listed := s.listed[kind.dir]
@@ -90,13 +94,14 @@ func (in Inputs) Digest(tree Tree) string {
 			addFact("%q has unread files that end in %q", kind.dir, kind.extension)
 		}
 
-		// A name without an extension, such as Makefile or a symlink to a directory, isn't one of a kind.
+		// A name without an extension, such as Makefile or a symlink to a directory, has no kind to stand for it.
 		nameMatters := readKinds[kind] || hasConventionalName(name) || kind.extension == ""
 		if (listed && nameMatters) || s.isProbed(name) {
 			addFact("%q is a file", name)
 		}
 	}
 
+	// Record the directories that the setup saw in a listing, or looked for.
 	for name := range tree {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			if s.listed[path.Dir(dir)] || s.isProbed(dir) {

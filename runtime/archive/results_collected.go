@@ -72,9 +72,10 @@ func CopyResults(w io.Writer, write func(io.Writer) error, withCollected bool) (
 
 	in := bufio.NewReaderSize(reader, bufferSize)
 	declared, err := readMark(in)
-	withheld = declared != nil && !withCollected
+	hasCollected := declared != nil
+	withheld = hasCollected && !withCollected
 	switch {
-	case err != nil:
+	case err != nil: // returned below, once write has finished
 	case withheld:
 		err = copyDeclared(w, in, declared)
 	default:
@@ -103,7 +104,9 @@ func readMark(in *bufio.Reader) (declared map[string]bool, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read archive: %w", err)
 	}
-	padding := -mark.Len() & (tarBlockSize - 1)
+
+	// The tar reader stops at the end of the header's data, so skip to the end of that block.
+	padding := (tarBlockSize - mark.Len()%tarBlockSize) % tarBlockSize
 	if _, err := in.Discard(padding); err != nil {
 		return nil, fmt.Errorf("read archive: %w", err)
 	}
@@ -137,7 +140,8 @@ func copyDeclared(w io.Writer, from io.Reader, declared map[string]bool) error {
 		if entry.Typeflag != tar.TypeXGlobalHeader {
 			_, relPath, _ := strings.Cut(path.Clean(entry.Name), "/")
 			top, _, _ := strings.Cut(relPath, "/")
-			wanted = top == "" || declared[top]
+			isRoot := top == ""
+			wanted = isRoot || declared[top]
 		}
 		if !wanted {
 			continue

@@ -11,14 +11,16 @@ func ListOutputs(relPaths []string) io.Reader {
 	return strings.NewReader(strings.Join(relPaths, "\x00"))
 }
 
-// PackWithOutputs packs the results of a running job. It's like Pack, but also puts the files of outputs that are in
-// list into the directory of results. list comes from ListOutputs.
+// PackWithOutputs packs the results of a running job, together with the files that would become results if it ended
+// now. Those are in the outputs directory, and list, which comes from ListOutputs, names them. Both sources appear as a
+// single directory in the archive. Otherwise, it works like Pack.
 func PackWithOutputs(w io.Writer, report func(error), results, outputs Source, list io.Reader) error {
 	text, err := io.ReadAll(list)
 	if err != nil {
 		return err
 	}
 
+	// Unless the whole directory is wanted, leave out everything but the listed files and their parent directories.
 	if string(text) != "." {
 		wanted := map[string]bool{}
 		for relPath := range strings.SplitSeq(string(text), "\x00") {

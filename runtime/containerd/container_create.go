@@ -127,7 +127,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	}
 
 	hasNewIDs := false
-	if r.ids != nil {
+	if r.ids != nil { // containers get user namespaces
 		c.ids, hasNewIDs, err = r.ids.reserve(ctx, c.spec.ID, r.client.ContainerService().List)
 		if err != nil {
 			return r.client.WrapError(err, "create container %s", c.spec.ID)

@@ -30,9 +30,10 @@ import (
 const cudaLabel = "berth.dev/cuda"
 
 const (
-	// cudaInterval is the shortest pause between looks at a container's processes. Importing PyTorch takes seconds.
+	// cudaInterval is the shortest pause between scans of a container's processes. Importing PyTorch takes seconds.
 	cudaInterval = 100 * time.Millisecond
-	// The next two limit the cost. The pause grows with the number of processes, and with the time that the look took.
+	// To limit the cost, the pause grows by cudaPausePerProcess for each process, and by cudaPauseFactor times the
+	// duration of the last scan.
 	cudaPausePerProcess = 2 * time.Millisecond
 	cudaPauseFactor     = 4
 	// maxProcFile limits how much is read from one of a process's files in /proc, in bytes.
@@ -65,7 +66,8 @@ func (r *Runtime) watchCUDA(id, cgroupPath string, labels map[string]string) {
 		watch.run(ctx, r.cgroups, cgroupPath)
 		stop()
 
-		// A late call may have started a watch for a deleted container, or an early one before the cgroup existed.
+		// Forget a watch that found nothing. It may have started after the container was deleted, and would then leak,
+		// or before the cgroup existed, and would then keep another watch from starting.
 		if watch.major.Load() == 0 {
 			r.cudaWatches.CompareAndDelete(id, watch)
 		}
@@ -81,7 +83,7 @@ func (w *cudaWatch) run(ctx context.Context, cgroups cgroup.FS, cgroupPath strin
 		if len(pids) == 0 && len(cgroups.Dirs(cgroupPath)) == 0 {
 			return
 		}
-		librarySizes = w.look(pids, librarySizes)
+		librarySizes = w.scan(pids, librarySizes)
 
 		pause := cudaInterval + time.Duration(len(pids))*cudaPausePerProcess + cudaPauseFactor*time.Since(start)
 		if !retry.Sleep(ctx, pause, nil) {
@@ -118,9 +120,9 @@ func (r *Runtime) finalCUDAMajor(id string) int {
 	return 0
 }
 
-// look inspects the processes that have loaded a library since the last look. It returns the size of each process's
-// libraries, keyed by PID. earlier is the result of the last look.
-func (w *cudaWatch) look(pids []int, earlier map[int]string) map[int]string {
+// scan inspects the processes that have loaded a library since the last scan. It returns the total size of each
+// process's libraries, keyed by PID, which the next call needs as earlier.
+func (w *cudaWatch) scan(pids []int, earlier map[int]string) map[int]string {
 	sizes := make(map[int]string, len(pids))
 	for _, pid := range pids {
 		dir := fmt.Sprintf("/proc/%d", pid)
@@ -172,7 +174,8 @@ func cudaMajorOf(dir string) int {
 		}
 	}
 
-	if compatRuns(captureNumber(driverLibrary, libcuda), major) {
+	compatBranch := captureNumber(driverLibrary, libcuda) // 0 for the host's own library
+	if compatRuns(compatBranch, major) {
 		return 0
 	}
 	return major
@@ -204,7 +207,7 @@ func findLibcuda(dir string) (library string, ok bool) {
 	}
 	defer unix.Close(root)
 
-	// CompatDir is also first in the loader's cache.
+	// The loader tries its search path, and then its cache, in which CompatDir comes first.
 	for _, libraryDir := range append(strings.SplitN(searchPath, ":", maxDirs), cudaversion.CompatDir) {
 		// The kernel keeps the lookup inside the container, and O_PATH doesn't open the file itself.
 		fd, err := unix.Openat2(root, path.Join(libraryDir, "libcuda.so.1"), &unix.OpenHow{

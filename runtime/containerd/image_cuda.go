@@ -70,7 +70,7 @@ type cudaSearch struct {
 
 func (s *cudaSearch) isExhausted() bool { return s.remaining <= 0 || time.Now().After(s.deadline) }
 
-// searchDir ignores errors, because at worst a warning is missing.
+// searchDir looks for CUDA's libraries in dir and below it. It ignores errors, because at worst a warning is missing.
 func (s *cudaSearch) searchDir(dir string) {
 	if s.isExhausted() {
 		return

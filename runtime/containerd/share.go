@@ -81,8 +81,9 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 
-	// Map the directory's user and group to the container's, but never the host's root. One of the two is enough for
-	// reading, as in a dataset that belongs to root:lab.
+	// Map the directory's user and group to the container's. The host's root is never mapped, so unusedID takes the
+	// place of ID 0. For reading, one of the two is enough, as in a dataset that belongs to root:lab. Writing needs
+	// both.
 	uid := cmp.Or(stat.Uid, unusedID)
 	gid := cmp.Or(stat.Gid, unusedID)
 	if !readOnly && (uid == unusedID || gid == unusedID) {
@@ -111,7 +112,9 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &idMapAttr); err != nil {
 		return tree, false, nil // the filesystem doesn't support ID mapping
 	}
-	return tree, uid != unusedID || gid != unusedID, nil
+
+	isMapped = uid != unusedID || gid != unusedID
+	return tree, isMapped, nil
 }
 
 // unusedID is a user and group ID that no file has. It stands in when no real ID should be mapped, since a user

@@ -53,7 +53,7 @@ func (r *Runtime) checkDataDirectory(dir *os.File, readOnly bool, private []stri
 		return fmt.Errorf("can't read the mount table: %w", err)
 	}
 
-	// Only a read-only share includes the filesystems that are mounted under it.
+	// The share's parts are its own directory, followed by the mounts below it. Only a read-only share includes those.
 	parts := table.tree(table.lookUp(dir.Name()))
 	if !readOnly {
 		parts = parts[:1]
@@ -66,6 +66,7 @@ func (r *Runtime) checkDataDirectory(dir *os.File, readOnly bool, private []stri
 	}
 	protected := findProtected(table, homesIn(string(passwd)), berthdDirs, private)
 
+	// Compare each part with the directories that are known to need protection.
 	for i, part := range parts {
 		problem := protected.problemWith(part, top)
 		if problem == "" {
@@ -78,9 +79,10 @@ func (r *Runtime) checkDataDirectory(dir *os.File, readOnly bool, private []stri
 			Advise("Unmount it, or share a directory that doesn't include it")
 	}
 
+	// Search the parts for homes that /etc/passwd doesn't list.
 	for _, part := range parts[:min(len(parts), maxSearchedMounts)] {
 		if !part.canRead && part.hostPath != top.hostPath {
-			continue
+			continue // another file server could hang
 		}
 
 		marker, err := findHomeMarker(dir, relativePath(top.hostPath, part.hostPath), readOnly)
@@ -99,7 +101,7 @@ func (r *Runtime) checkDataDirectory(dir *os.File, readOnly bool, private []stri
 type protectedDirs struct {
 	homes, keys    []resolvedDir
 	system, berthd []resolvedDir
-	private        [][]resolvedDir // the tree of each private share
+	private        [][]resolvedDir // for each private share, its directory and then the mounts below it
 }
 
 func findProtected(table *mountTable, homes, berthdDirs, private []string) (p protectedDirs) {
@@ -153,19 +155,26 @@ func (p protectedDirs) problemWith(part, top resolvedDir) string {
 	return ""
 }
 
-// exposesPrivate reports whether a part of the share at top has files of the private share with the given tree.
+// exposesPrivate reports whether part, which belongs to the share at top, has files of a private share. private holds
+// that share's directory, followed by the mounts below it.
 func exposesPrivate(part, top resolvedDir, private []resolvedDir) bool {
-	// A path inside the private share's is the way to publish a piece of it. Its mounts mustn't bring in other pieces.
-	if isBelow(top.hostPath, private[0].hostPath) {
-		return !top.contains(part.location) && part.overlaps(private[0].location)
+	privateTop := private[0]
+	privateMounts := private[1:]
+
+	// An operator can publish a piece of a private share by sharing one of its subdirectories. The mounts in that
+	// subdirectory must not bring in any other pieces.
+	if isBelow(top.hostPath, privateTop.hostPath) {
+		inPublishedPiece := top.contains(part.location)
+		return !inPublishedPiece && part.overlaps(privateTop.location)
 	}
 
-	if part.overlaps(private[0].location) {
+	if part.overlaps(privateTop.location) {
 		return true
 	}
 
-	// A share doesn't become private by being mounted inside a private one.
-	return slices.ContainsFunc(private[1:], func(mount resolvedDir) bool {
+	// The private share's mounts are private too, except for one that holds this share. A share doesn't become private
+	// by also being mounted inside a private one.
+	return slices.ContainsFunc(privateMounts, func(mount resolvedDir) bool {
 		return part.overlaps(mount.location) && !mount.contains(top.location)
 	})
 }
@@ -223,6 +232,7 @@ func findHomeMarker(share *os.File, start string, readOnly bool) (string, error)
 	}
 	defer mount.Close()
 
+	// Search breadth first. level holds the directories at the current depth.
 	level := []string{"."}
 	for depth := 0; depth <= maxHomeDepth; depth++ {
 		var next []string

@@ -62,7 +62,7 @@ type resolvedDir struct {
 	canRead bool
 }
 
-// includes reports whether other, or a link in its path, is in d.
+// includes reports whether d contains other, or one of the symlinks and mount points that lead to other.
 func (d resolvedDir) includes(other resolvedDir) bool {
 	return d.contains(other.location) || slices.ContainsFunc(other.via, d.contains)
 }
@@ -71,15 +71,15 @@ func (d resolvedDir) includes(other resolvedDir) bool {
 type mountTable struct {
 	root   *mountinfo.Info
 	mounts []*mountinfo.Info
-	at     map[mountPlace]*mountinfo.Info
+	at     map[mountPlace]*mountinfo.Info // every mount but root, by where it's mounted
 
-	// shareDevice is the share's own filesystem. The check depends on its server anyway.
+	// shareDevice is the share's own filesystem. It counts as safe to read, since the check needs its server anyway.
 	shareDevice deviceNumber
 }
 
 // A mountPlace is a mount point in a parent mount.
 type mountPlace struct {
-	parent int
+	parent int // the parent's mount ID
 	path   string
 }
 
@@ -125,7 +125,8 @@ func indexMounts(mounts []*mountinfo.Info, rootID int) *mountTable {
 	return table
 }
 
-// resolve follows an absolute path, which needn't exist. It doesn't follow symlinks on filesystems that could hang.
+// resolve returns where an absolute path leads. The path doesn't have to exist. resolve follows symlinks, except on
+// filesystems that could hang.
 func (t *mountTable) resolve(name string) resolvedDir {
 	var links []location
 	dir := t.lookUp("/")
@@ -143,6 +144,7 @@ func (t *mountTable) resolve(name string) resolvedDir {
 			continue
 		}
 
+		// Continue with the symlink's target in place of its name.
 		links = append(links, next.location)
 		remaining = append(strings.Split(target, "/"), remaining...)
 		if path.IsAbs(target) {

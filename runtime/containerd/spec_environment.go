@@ -87,8 +87,9 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	return env, nil
 }
 
-// listDefaults returns process.DefaultsVariable, or nil if the node has no default variables. It leaves out those that
-// the user has set, except for the proxy's, which only work together.
+// listDefaults returns a setting of process.DefaultsVariable, which names the variables that came from the node, or nil
+// if the node has none. A variable that the user has set isn't named, unless it's one of the proxy variables, which
+// only work together.
 func listDefaults(defaults, proxyEnv, requested []string) []string {
 	if len(defaults) == 0 {
 		return nil

@@ -62,9 +62,9 @@ func NoteRunning(path, text string) bool {
 		return false
 	}
 
-	// Reach the pipe through the writer, because the container can point its own descriptors at any file. The check is
-	// for a writer that has just exited, and whose PID was reused.
-	const stderrPipe = 4
+	// Reach the pipe through the writer, because the container can point its own descriptors at any file. Check that
+	// it's really a pipe, in case the writer has just exited and its PID was reused.
+	const stderrPipe = 4 // the writer's descriptor for the container's stderr
 	name := fmt.Sprintf("/proc/%d/fd/%d", lock.Pid, stderrPipe)
 	if info, err := os.Stat(name); err != nil || info.Mode().Type() != os.ModeNamedPipe {
 		return false

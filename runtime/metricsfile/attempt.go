@@ -15,7 +15,7 @@ type attempt struct {
 	logged   []track // from the framework's logs
 	reported []track // from the metrics files
 
-	runs map[string]run // by source
+	runs map[string]run // each source's latest run
 
 	// firstCheckpoint and lastCheckpoint are the steps of the Trainer's oldest and newest checkpoints, or 0.
 	firstCheckpoint, lastCheckpoint int
@@ -73,16 +73,10 @@ func (a *attempt) newestLogs(logs []File) []File {
 // readTrainerStates reads the newest usable state in each output directory. That's decided by time and not by step,
 // because a Trainer that starts over leaves its old checkpoints in place for a while.
 func (a *attempt) readTrainerStates(files []File) {
-	states := newest(ofFormat(files, formatTrainerState), len(files))
-	for _, file := range states {
-		if step := checkpointStep(file.Name); step > 0 {
-			a.lastCheckpoint = step
-			if a.firstCheckpoint == 0 {
-				a.firstCheckpoint = step
-			}
-		}
-	}
+	states := newest(ofFormat(files, formatTrainerState), len(files)) // all of them, oldest first
+	a.noteCheckpoints(states)
 
+	// Read the newest states first, until the limits are reached.
 	type state struct {
 		file  File
 		found contents
@@ -114,8 +108,21 @@ func (a *attempt) readTrainerStates(files []File) {
 		}
 	}
 
+	// addLog needs the oldest one first.
 	for _, s := range slices.Backward(usable) {
-		a.addLog(s.file, "", s.found)
+		a.addLog(s.file, noSource, s.found)
+	}
+}
+
+// noteCheckpoints sets firstCheckpoint and lastCheckpoint from the Trainer's states, which must be sorted oldest first.
+func (a *attempt) noteCheckpoints(states []File) {
+	for _, file := range states {
+		if step := checkpointStep(file.Name); step > 0 {
+			a.lastCheckpoint = step
+			if a.firstCheckpoint == 0 {
+				a.firstCheckpoint = step
+			}
+		}
 	}
 }
 
@@ -133,11 +140,12 @@ func (a *attempt) readMetricsFiles(files []File) {
 			return limit.readJSON(name, io.NewSectionReader(in, start, size), size, a.finished)
 		})
 
-		// Half of a cumulative file would look as if training had gone backward.
+		// Skip a file that the job is in the middle of rewriting with its whole history. Its first half would look as
+		// if training had gone backward.
 		if found.isCumulative && found.isTorn && !a.finished {
 			continue
 		}
-		a.reported = mergeTracks(a.reported, found.tracks("", file.IsPrivate), (*track).override)
+		a.reported = mergeTracks(a.reported, found.tracks(noSource, file.IsPrivate), (*track).override)
 	}
 }
 

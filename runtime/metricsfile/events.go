@@ -52,7 +52,8 @@ const (
 func readEvents(file *io.SectionReader, budget int64) contents {
 	r := &eventReader{table: newTable(), file: file}
 
-	// A file of images can be far larger than the budget and still fit, so the size alone doesn't decide.
+	// Read from the start. Images are skipped unread, so even a file that's far larger than the budget may be finished
+	// here. In case it isn't, save half of the budget for its end.
 	headBudget := budget
 	if file.Size() > budget {
 		headBudget = budget / 2
@@ -60,6 +61,7 @@ func readEvents(file *io.SectionReader, budget int64) contents {
 	r.seek(0)
 	reachedEnd := r.readRecords(headBudget)
 
+	// Spend the rest of the budget on the end of the file.
 	hasGap := false
 	if !reachedEnd {
 		tail := file.Size() - (budget - headBudget)

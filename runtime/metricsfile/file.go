@@ -17,7 +17,8 @@ type File struct {
 	Name     string
 	Size     int64
 	Modified time.Time
-	// Order is how many files the search of the same place found before this one. A dataset's files come late.
+	// Order is the file's position in the search that found it. The search gives each directory a turn, so most of a
+	// large dataset's files come late.
 	Order int
 	// IsPrivate is set for a file that berth found outside the job's results.
 	IsPrivate bool
@@ -104,8 +105,9 @@ func csvLogs(files []File) []File {
 	})
 }
 
-// likelyLogs returns at most maxCSVHeaders of the CSV files, oldest first. Half of them are the newest, which a dataset
-// that came with the job can't crowd out. The others were found first, which holds up against one that it's writing.
+// likelyLogs picks at most maxCSVHeaders of the CSV files, and returns them oldest first. Half of the picks are the
+// newest files, so that a dataset that came with the job can't crowd out the logs. The other half are the files that
+// were found first, so that a dataset that the job is writing can't either.
 func likelyLogs(files []File) []File {
 	const half = maxCSVHeaders / 2
 	recent := newest(files, half)
@@ -127,6 +129,7 @@ func fairShare(files []File, total int64) int64 {
 	}
 	slices.Sort(sizes)
 
+	// Going from small to large, read each file in full while it's within an equal share of what's left.
 	left := total
 	for i, size := range sizes {
 		share := left / int64(len(sizes)-i)
@@ -149,7 +152,7 @@ func MaxBytesRead(files []File) (total int64) {
 		min(byFormat[formatTrainerState], maxTrainerBytes) + min(byFormat[formatCSV], maxCSVBytes)
 }
 
-// contents is what one file says.
+// contents holds the metrics that were read from one file, and how to interpret them.
 type contents struct {
 	metrics []jobmetrics.Metric
 	problem string

@@ -80,6 +80,8 @@ func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Re
 
 	logged, complete := withinLimits(logged)
 	tracks := withUniqueNames(logged)
+
+	// A value in a metrics file overrides the logged metric with the same name.
 	for _, t := range reported {
 		i := slices.IndexFunc(tracks, func(other track) bool { return other.Name == t.Name })
 		if i >= 0 {
@@ -93,8 +95,10 @@ func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Re
 	return summaryOf(tracks, current.problems, current.incomplete || !complete), restart
 }
 
+// joinWith returns the history's tracks continued by those of the current attempt, and whether training resumed.
 func (h *History) joinWith(current *attempt) (logged, reported []track, restart Restart) {
-	j := &joiner{repeatsCheckpoint: current.firstCheckpoint > 0 && current.firstCheckpoint <= h.Checkpoint}
+	hasCheckpoint := current.firstCheckpoint > 0
+	j := &joiner{repeatsCheckpoint: hasCheckpoint && current.firstCheckpoint <= h.Checkpoint}
 	logged = j.join(h.Logged, current.logged)
 	markSuperseded(logged)
 	reported = j.join(h.Reported, current.reported)

@@ -3,32 +3,35 @@ package metricsfile
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"berth/model/jobmetrics"
 )
 
-// This file fits any number of tracks into the limits of a summary.
+// This file fits any number of tracks into the limits of a summary. A track is one metric from one source, such as a
+// log directory. It's superseded if a later training in that source has logged the same metric.
 
-// reservedMetrics is how many key metrics are shown ahead of all others. A validation loss is often first logged after
-// hundreds of gradient norms.
+// reservedMetrics is how many headline metrics, such as losses, go ahead of a source's other metrics. A validation loss
+// is often first logged after hundreds of gradient norms.
 const reservedMetrics = 20
 
-// pointsPerCurve returns how many points each curve can have, if that many curves share MaxTotalPoints equally.
+// pointsPerCurve returns how many points each curve can have, if the given number of curves share MaxTotalPoints.
 func pointsPerCurve(curves int) int {
 	return min(jobmetrics.MaxPoints, jobmetrics.MaxTotalPoints/max(1, curves))
 }
 
-// withinLimits returns at most MaxMetrics of the tracks, with their curves downsampled. The sources take turns, so that
-// one with too many metrics can't hide another, and each source starts with its key metrics. Superseded tracks get
-// the places that are left.
+// withinLimits returns the MaxMetrics tracks with the best priorities, in their original order and with their curves
+// downsampled. complete reports whether all tracks were kept.
 func withinLimits(tracks []track) (kept []track, complete bool) {
-	turns := turnsOf(tracks)
 	indexes := make([]int, len(tracks))
 	for i := range indexes {
 		indexes[i] = i
 	}
-	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(turns[a], turns[b]) })
+
+	// Choose the tracks by priority, and then restore their order.
+	priorities := prioritiesOf(tracks)
+	slices.SortStableFunc(indexes, func(a, b int) int { return cmp.Compare(priorities[a], priorities[b]) })
 	indexes = indexes[:min(len(indexes), jobmetrics.MaxMetrics)]
 	slices.Sort(indexes)
 
@@ -45,29 +48,42 @@ func withinLimits(tracks []track) (kept []track, complete bool) {
 	return kept, len(kept) == len(tracks)
 }
 
-// turnsOf returns each track's place in line among the tracks of its source.
-func turnsOf(tracks []track) []int {
-	turns := make([]int, len(tracks))
-	taken := map[string]int{} // by source
+// Superseded tracks only get the places that are left, and their headline metrics get those first.
+const (
+	supersededHeadlinePriority = math.MaxInt - 1
+	supersededPriority         = math.MaxInt
+)
 
+// prioritiesOf returns a priority for each track, where lower is better. Each source numbers its own tracks from 1, so
+// the sources take turns, and one with too many metrics can't hide another.
+func prioritiesOf(tracks []track) []int {
+	priorities := make([]int, len(tracks))
+	counts := map[string]int{} // how many tracks each source has numbered so far
+
+	// Number each source's headline metrics first.
+	var others []int
 	for i, t := range tracks {
-		if !t.isSuperseded && taken[t.Source] < reservedMetrics && jobmetrics.IsKey([]byte(t.Name)) {
-			taken[t.Source]++
-			turns[i] = taken[t.Source]
-		}
-	}
-	for i, t := range tracks {
+		isHeadline := jobmetrics.IsHeadline([]byte(t.Name))
 		switch {
-		case t.isSuperseded && jobmetrics.IsKey([]byte(t.Name)):
-			turns[i] = len(tracks) + 1
+		case t.isSuperseded && isHeadline:
+			priorities[i] = supersededHeadlinePriority
 		case t.isSuperseded:
-			turns[i] = len(tracks) + 2
-		case turns[i] == 0:
-			taken[t.Source]++
-			turns[i] = taken[t.Source]
+			priorities[i] = supersededPriority
+		case isHeadline && counts[t.Source] < reservedMetrics:
+			counts[t.Source]++
+			priorities[i] = counts[t.Source]
+		default:
+			others = append(others, i)
 		}
 	}
-	return turns
+
+	// Continue with its other metrics.
+	for _, i := range others {
+		source := tracks[i].Source
+		counts[source]++
+		priorities[i] = counts[source]
+	}
+	return priorities
 }
 
 // summaryOf returns the summary of tracks that have unique names. incomplete says whether any were left out earlier.
@@ -90,10 +106,12 @@ func summaryOf(tracks []track, problems []string, incomplete bool) (s jobmetrics
 
 // summary returns the summary of a job that has only this file.
 func (c *contents) summary() jobmetrics.Summary {
-	return summaryOf(c.tracks("", false), []string{c.problem}, c.isIncomplete)
+	const private = false
+	return summaryOf(c.tracks(noSource, private), []string{c.problem}, c.isIncomplete)
 }
 
-// shownCurve returns c as it's drawn: not at all if it's a single point, and by position if its steps are all the same.
+// shownCurve returns c in the form in which it's drawn. That's nil if it has just one point. If all of its points have
+// the same step, they're numbered from 1 instead.
 func shownCurve(c *jobmetrics.Curve) *jobmetrics.Curve {
 	if !isDrawable(c) {
 		return nil

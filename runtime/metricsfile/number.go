@@ -39,13 +39,16 @@ func parseNumber(word []byte) (v value, ok bool) {
 	return value{number: number, isNumber: true}, ok
 }
 
+// isQuick reports whether strconv.ParseFloat converts mantissa × 10^exponent quickly.
 func isQuick(mantissa []byte, exponent int) bool {
+	// Leading zeros make a number smaller, just like a negative exponent, so they're limited too.
 	const maxLeadingBytes = len("-0.0000")
-	significant := bytes.TrimLeft(mantissa, "+-0.")
-	digits := len(significant) - bytes.Count(significant, []byte("."))
 
-	return len(mantissa)-len(significant) <= maxLeadingBytes && digits <= maxQuickDigits &&
-		max(exponent, -exponent) <= maxQuickExponent
+	significant := bytes.TrimLeft(mantissa, "+-0.")
+	leadingBytes := len(mantissa) - len(significant)
+	digits := len(significant) - bytes.Count(significant, []byte("."))
+	magnitude := max(exponent, -exponent)
+	return leadingBytes <= maxLeadingBytes && digits <= maxQuickDigits && magnitude <= maxQuickExponent
 }
 
 // approximate returns mantissa × 10^exponent, computed from the leading digits.
@@ -54,6 +57,7 @@ func approximate(mantissa []byte, exponent int) (number float64, ok bool) {
 	whole, fraction, _ := bytes.Cut(mantissa, []byte("."))
 	exponent -= len(fraction)
 
+	// Read the digits as one integer. Once a float64 can't hold any more of them, the rest only raise the exponent.
 	const enoughDigits = 1e17
 	for _, digits := range [][]byte{whole, fraction} {
 		for _, c := range digits {

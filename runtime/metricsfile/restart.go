@@ -43,7 +43,8 @@ func (j *joiner) join(earlier, current []track) []track {
 	earlier = followMoves(earlier, current)
 	current = continueRuns(earlier, current)
 
-	// A cumulative file has been restored from a checkpoint only if all of its curves have.
+	// A cumulative file always begins at the first step. It has been restored from a checkpoint only if each of its
+	// curves begins with the earlier one. This first merge only compares the tracks, so its result is dropped.
 	restored := !j.repeatsCheckpoint
 	mergeTracks(earlier, current, func(t *track, later track) {
 		if later.isCumulative && haveSameAxis(t.Curve, later.Curve) && !startsWith(later.Curve, t.Curve) {
@@ -90,7 +91,8 @@ func (j *joiner) joinCurves(earlier *jobmetrics.Curve, current track, restored b
 		return splice(earlier, later)
 	}
 
-	// Positions restart at 1 with each attempt, so they say nothing about whether training resumed.
+	// A curve without an axis numbers its points from 1 in each attempt, which says nothing about whether training
+	// resumed. If the attempt appended them to an existing file, they go after the earlier points.
 	hasSteps := later.Axis != ""
 	if !hasSteps && current.isAppended {
 		later = shifted(later, lastStep(earlier))
@@ -102,7 +104,7 @@ func (j *joiner) joinCurves(earlier *jobmetrics.Curve, current track, restored b
 	}
 
 	joined := splice(earlier, later)
-	if firstNew < 0 {
+	if firstNew < 0 { // the attempt hasn't logged anything new yet
 		joined.Restarts = earlier.Restarts
 		return joined
 	}
@@ -125,7 +127,7 @@ func startsWith(later, earlier *jobmetrics.Curve) bool {
 	return isSameValue(earlier.Values[0], later.Values[0])
 }
 
-// observe takes note of the step at which the current attempt continued a curve.
+// observe decides whether a curve resumed or started over, given the first step that the current attempt logged.
 func (j *joiner) observe(earlier *jobmetrics.Curve, step float64) {
 	// A single value may be from a file that's overwritten at each step, so it doesn't show where training began.
 	if earlier.Steps[0] == lastStep(earlier) {
@@ -139,7 +141,8 @@ func (j *joiner) observe(earlier *jobmetrics.Curve, step float64) {
 	}
 }
 
-// withRestart returns restarts with one more at step. Restarts in the part of the curve that's replaced move back to step.
+// withRestart returns restarts with one more at step. The new attempt replaces the curve from there on, so any restarts
+// after step move back to it.
 func withRestart(restarts []float64, step float64) (updated []float64) {
 	for _, earlier := range restarts {
 		updated = append(updated, min(earlier, step))

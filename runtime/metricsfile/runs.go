@@ -20,7 +20,8 @@ type run struct {
 	newest File // its newest log
 }
 
-// addLog adds what a log says to the logged tracks. Call it for the oldest log first.
+// addLog adds a log's metrics to the logged tracks, either as part of its source's latest run or as a new run. Call it
+// for the oldest log first.
 func (a *attempt) addLog(file File, source string, found contents) {
 	later := found.tracks(source, file.IsPrivate)
 	if len(later) == 0 {
@@ -33,6 +34,7 @@ func (a *attempt) addLog(file File, source string, found contents) {
 	})
 	inSameDir := path.Dir(file.Name) == path.Dir(latest.newest.Name)
 
+	// The first two cases are exceptions that keep the log in the latest run.
 	switch {
 	case inSameDir && wasStartedBefore(file, latest.newest.Modified):
 		// The ranks of one training often write to one directory side by side.
@@ -81,18 +83,20 @@ func startsNewRun(earlier, later []track, inSameDir bool) bool {
 		hasCurves = hasCurves || isDrawable(t.Curve)
 	}
 
+	// Count the metrics that start again from the beginning, and those that carry on.
 	var repeated, continued int
 	for _, t := range later {
 		before := curves[t.Name]
 		switch {
-		case before == nil || t.Curve == nil:
+		case before == nil || t.Curve == nil: // nothing to compare
 		case continues(t.Curve, before):
 			continued++
 		case isCopy(t.Curve, before): // from a second logger
 		case isDrawable(t.Curve):
 			repeated++
 		case !hasCurves && !inSameDir && t.Curve.Steps[0] == before.Steps[0]:
-			// A single value is normally an evaluation of the same model, unless the runs log nothing but their scores.
+			// A single value is normally another evaluation of the same model. But if there are no curves at all, each
+			// run may log nothing but its score.
 			repeated++
 		}
 	}

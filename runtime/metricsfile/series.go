@@ -35,8 +35,8 @@ type point struct {
 	value float64
 }
 
-// add appends v to the series. axis and step are the name and value of the axis key in the same JSON object. axis is
-// empty if the object has no such key.
+// add appends v to the series. axis and step are the name and value of the axis key in the same record. axis is
+// empty if the record has no such key.
 func (s *series) add(v value, axis string, step float64) {
 	s.last = v
 	if !v.isNumber {

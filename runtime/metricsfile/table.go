@@ -10,13 +10,13 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// table collects the values in one file. Values that were logged together are a record, such as a row of a CSV file or
-// the JSON object {"step": 10, "loss": 0.3}. Each of the first MaxMetrics keys gets a series, from which a curve is
-// drawn, and so do a few later key metrics. A key such as "step" is the x axis for the other values in its record.
+// table collects the values in one file, and has a series for each metric. Values that were logged together are a
+// record, such as a row of a CSV file or the JSON object {"step": 10, "loss": 0.3}. A record's axis key, here "step",
+// is the x axis for its other values.
 type table struct {
 	byName     map[string]*series
 	all        []*series // in order of first appearance
-	incomplete bool      // whether a key was left out because its name was too long or the table was full
+	incomplete bool      // whether a metric was left out because its name was too long or the table was full
 }
 
 func newTable() *table { return &table{byName: map[string]*series{}} }
@@ -24,7 +24,8 @@ func newTable() *table { return &table{byName: map[string]*series{}} }
 // axisKeys lists the keys that measure a job's progress, in order of preference.
 var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
 
-// isProgress reports whether a log's metric is an axis key, possibly with a prefix as in "train/epoch".
+// isProgress reports whether a metric measures progress, so that it needs no curve of its own. That includes prefixed
+// names such as "train/epoch", although only the plain axisKeys can be a record's axis.
 func isProgress(name string) bool { return slices.Contains(axisKeys, path.Base(name)) }
 
 // value is a number, a string, or null. Booleans are stored as strings.
@@ -41,7 +42,7 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 // record holds values that were logged together.
 type record struct {
 	entries []entry
-	axis    string  // the most preferred of axisKeys that the object has, or empty if it has none
+	axis    string  // the most preferred of axisKeys that the record has, or empty if it has none
 	step    float64 // the value of that key
 }
 
@@ -52,6 +53,7 @@ type entry struct {
 
 // add adds the value of key to the record. s is the key's series, or nil if the table left the key out.
 func (r *record) add(s *series, key []byte, v value) {
+	// The most preferred axis key that has a finite number becomes the record's axis.
 	axisIndex := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
 	isAxis := axisIndex >= 0
 	betterAxis := isAxis && (r.axis == "" || axisIndex < slices.Index(axisKeys, r.axis))
@@ -60,7 +62,7 @@ func (r *record) add(s *series, key []byte, v value) {
 		r.step = v.number
 	}
 
-	// An object can repeat a key, so the limit on keys doesn't bound the number of entries.
+	// A record can repeat a key, so the limit on series doesn't bound the number of entries.
 	const maxEntries = 2 * jobmetrics.MaxMetrics
 	if s != nil && len(r.entries) < maxEntries {
 		s.isAxis = isAxis
@@ -88,11 +90,13 @@ func (t *table) find(name []byte) *series {
 	return s
 }
 
+// hasSpaceFor reports whether the table can take another series. A full table still takes a few headline metrics, such
+// as a validation loss that's first logged late.
 func (t *table) hasSpaceFor(name []byte) bool {
 	if len(t.all) < jobmetrics.MaxMetrics {
 		return true
 	}
-	return len(t.all) < jobmetrics.MaxMetrics+reservedMetrics && jobmetrics.IsKey(name)
+	return len(t.all) < jobmetrics.MaxMetrics+reservedMetrics && jobmetrics.IsHeadline(name)
 }
 
 func (t *table) add(r *record) {
@@ -115,15 +119,15 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 	return s
 }
 
-// skip accounts for an unread gap in a sampled file, by scaling up each series' count. factor is the gap's end offset
-// divided by its start offset.
+// skip accounts for a gap that wasn't read, because the file is too large. It assumes that the gap has as many values
+// per byte as the part before it. factor is the gap's end offset divided by its start offset.
 func (t *table) skip(factor float64) {
 	for _, s := range t.all {
 		s.count = math.Round(s.count * factor)
 	}
 }
 
-// contents returns what the table's file says.
+// contents returns the table's metrics, and notes whether any were left out.
 func (t *table) contents() contents {
 	return contents{metrics: t.metrics(), isIncomplete: t.incomplete}
 }
@@ -143,7 +147,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 		v := s.last
 		switch {
 		case v.isNull():
-			continue // the key was only in an incomplete object
+			continue // the key was only in an incomplete record
 		case !v.isNumber && len(v.text) > jobmetrics.MaxText:
 			m.Text = strings.ToValidUTF8(string(v.text[:jobmetrics.MaxText]), "") + "…"
 		case !v.isNumber:

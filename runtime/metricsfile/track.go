@@ -10,20 +10,23 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// track is a metric as logged in one place, across all the files that continue each other there. Its name is the one in
-// those files, and its curve may have just one point.
+// track is one metric from one source, joined from all of the files that continue each other there. Its name is the one
+// in those files, and its curve may have just one point.
 type track struct {
-	// Source tells apart tracks with the same name. See sourceOf. It's empty for the tracks from metrics files.
+	// Source is where the metric was logged (see sourceOf), which tells apart tracks with the same name.
 	Source string `json:"source,omitempty"`
-	// Run counts the runs in the same source before the track's own. See runs.go.
+	// Run says which training the track is from, counting from 0 in each source. See runs.go.
 	Run int `json:"run,omitempty"`
 	jobmetrics.Metric
 
-	isSuperseded bool // see markSuperseded
+	isSuperseded bool // a later run in the same source has logged this metric too
 
 	// These are copied from the contents of the track's first file in the current attempt.
 	isAppended, isCumulative bool
 }
+
+// noSource is the source of the tracks from metrics files and trainer_state.json, wherever those files are.
+const noSource = ""
 
 // runName matches the names that frameworks generate for each run: version numbers, dates and times.
 var runName = regexp.MustCompile(`^version_\d+$|\d\d[-_:]\d\d[-_:]\d\d|\d{8}`)
@@ -40,7 +43,7 @@ func sourceOf(name string) string {
 	return strings.ToValidUTF8(path.Join(slices.DeleteFunc(elements, runName.MatchString)...), "?")
 }
 
-// tracks returns a track for each of the metrics.
+// tracks returns a track for each of the metrics. private says whether the file is outside the job's results.
 func (c *contents) tracks(source string, private bool) (tracks []track) {
 	for _, m := range c.metrics {
 		m.IsPrivate = private
@@ -141,6 +144,7 @@ func splice(earlier, later *jobmetrics.Curve) *jobmetrics.Curve {
 func withUniqueNames(tracks []track) []track {
 	tracks = withoutRepeatedProgress(tracks)
 
+	// Count how many of the latest tracks would have each name.
 	shortName := func(t track) string { return path.Join(path.Base(t.Source), t.Name) }
 	nameUses := map[string]int{}
 	shortNameUses := map[string]int{}
@@ -154,6 +158,7 @@ func withUniqueNames(tracks []track) []track {
 	latest := slices.DeleteFunc(slices.Clone(tracks), func(t track) bool { return t.isSuperseded })
 	superseded := slices.DeleteFunc(tracks, func(t track) bool { return !t.isSuperseded })
 
+	// Give each track the shortest name that's unique. If a name is taken anyway, add a number.
 	var named []track
 	taken := map[string]bool{}
 	for _, t := range slices.Concat(latest, superseded) {

@@ -12,8 +12,8 @@ import (
 // Hugging Face's Trainer writes a trainer_state.json into each checkpoint. It has everything that was logged up to that
 // checkpoint, including what earlier attempts logged if the Trainer resumed from one of theirs.
 
-// maxTrainerBytes limits the states that are read, newest first. It allows for several of the largest size, because some
-// may be damaged or still being written.
+// maxTrainerBytes limits the total size of the states that are read. It allows for several of the largest size, because
+// some may be damaged or still being written.
 const maxTrainerBytes = 4 * ChunkBytes
 
 // readTrainerState reads the log in a trainer_state.json. It returns no metrics if the file is incomplete, because
@@ -25,7 +25,8 @@ func readTrainerState(file *io.SectionReader) contents {
 	}
 
 	const finished = true
-	state := limits{ChunkBytes, ChunkBytes}.readJSON("trainer_state.json", file, file.Size(), finished)
+	limit := limits{file: ChunkBytes, chunk: ChunkBytes}
+	state := limit.readJSON("trainer_state.json", file, file.Size(), finished)
 	if state.isTorn {
 		return contents{}
 	}

@@ -22,10 +22,10 @@ func (n *Networks) IsInternal(address netip.Addr) bool {
 
 	routes, err := netlink.RouteGet(address.AsSlice())
 	if err != nil || len(routes) == 0 {
-		return false // without a route, it's somewhere else
+		return false // without a route, the address isn't on this host
 	}
 	if routes[0].Type == unix.RTN_LOCAL {
-		return true
+		return true // one of the host's own addresses
 	}
 
 	link, err := netlink.LinkByIndex(routes[0].LinkIndex)
@@ -34,10 +34,12 @@ func (n *Networks) IsInternal(address netip.Addr) bool {
 	}
 
 	allowed := slices.ContainsFunc(n.policy.Load().allow, func(p netip.Prefix) bool { return p.Contains(address) })
-	if allowed || link.Type() == "device" || slices.Contains(lanKinds, link.Type()) {
+	leadsToLAN := link.Type() == "device" || slices.Contains(lanKinds, link.Type()) // "device" is a physical interface
+	if allowed || leadsToLAN {
 		return false
 	}
 
+	// Any other virtual interface is internal, unless it's known to lead to other hosts.
 	names, err := uplinks()
 	return err != nil || !slices.Contains(names, link.Attrs().Name)
 }

@@ -17,10 +17,10 @@ const (
 // dataset, and an arbitrary part of that would only use up the limits.
 const maxGroupsInPart = 100
 
-// group is some entries of one directory that are taken together or not at all.
+// group holds entries of one directory that become results together or not at all.
 type group struct {
 	entries []entry
-	// total has their sums. If there are several, its name is a pattern, as in "out/checkpoint-*".
+	// total adds up the entries. If there are several, its name is a pattern, as in "out/checkpoint-*".
 	total entry
 }
 
@@ -32,8 +32,8 @@ func patternOf(name string) string {
 	return dir + number.ReplaceAllLiteralString(base, "*")
 }
 
-// groupNumbered groups the entries whose names differ only in their numbers. Results with just the oldest checkpoints
-// would look complete, and they aren't what anybody wants.
+// groupNumbered groups the entries whose names differ only in their numbers. Otherwise, the results could end up with
+// just the oldest checkpoints. They would look complete, and nobody wants those.
 func groupNumbered(entries []entry) (groups []group) {
 	indexes := map[string]int{}
 	for _, e := range entries {
@@ -77,8 +77,8 @@ func (f *fitter) take(groups []group) (rest []entry) {
 		}
 	}
 
-	// Many projects write everything below one directory, so look inside the ones that didn't fit. One without known
-	// outputs is probably a dataset that was too large to search.
+	// Many projects write everything below one directory, so look inside the directories that didn't fit. Skip a
+	// directory in which no outputs were found, because it's probably a dataset that was too large to search.
 	for _, g := range tooLarge {
 		if len(g.entries) == 1 && g.total.isDir && g.total.files > 0 {
 			rest = append(rest, f.takePart(g.total)...)
@@ -105,12 +105,14 @@ func (f *fitter) takeWhole(g group) bool {
 // takePart takes as much of a directory as fits, and returns the rest.
 func (f *fitter) takePart(dir entry) (rest []entry) {
 	whole := []entry{dir}
-	if IsTooLong(dir.name + "/x") {
+	if IsTooLong(dir.name + "/x") { // even the shortest name in it would be out of reach
 		return whole
 	}
 
 	entries := f.search(f.source, dir.name)
 	groups := groupNumbered(entries)
+
+	// search lists the directory itself if it couldn't read all of its entries.
 	tooManyToList := slices.ContainsFunc(entries, func(e entry) bool { return e.name == dir.name })
 	if tooManyToList || len(groups) > maxGroupsInPart {
 		return whole

@@ -11,16 +11,19 @@ import (
 	"berth/runtime"
 )
 
-// This file finds the outputs that aren't among the results, so that the user hears of them and berth doesn't delete them.
+// This file finds the outputs that aren't among the results, so that the user hears of them and berth doesn't delete
+// them. They can be in the source (the directory that results come from), elsewhere in the data directory, or in the
+// root layer (the job's changes to its image).
 
 // leftOutBy returns the outputs that a plan leaves out, anywhere on the volume.
 func (v *volume) leftOutBy(p *plan) []entry {
-	// If a dataset has used up the plan's budget, every other place would look as if it might have outputs.
+	// Start with a fresh budget. If a dataset had used up the old one, no other place could be searched, and each would
+	// be reported as possibly having outputs.
 	v.budget = maxSearchedEntries
 	others := v.searchRootLayer(p.source)
 	others = append(others, v.searchAround(runtime.DiskData, p.source)...)
 
-	// The hidden entries come last, because they're the ones that the plan and the searches above have passed.
+	// This has to come last, because it goes through the hidden entries that the earlier searches have skipped.
 	others = append(others, v.searchHidden(p.source)...)
 
 	// Programs save models in all kinds of places, so look everywhere before concluding that the job has none.
@@ -28,25 +31,26 @@ func (v *volume) leftOutBy(p *plan) []entry {
 		others = append(others, dirs...)
 	}
 
-	// A symlink isn't worth a warning. It may be the one that leads to the source.
+	// An entry with only symlinks isn't worth a warning. It may just be the link that leads to the source.
 	others = slices.DeleteFunc(others, func(e entry) bool { return !e.hasData && !e.uncounted })
-	return slices.Concat(p.tooLarge, p.passed, others)
+	return slices.Concat(p.tooLarge, p.overridden, others)
 }
 
 // mayBeWanted reports whether the user may want some of the outputs that a plan leaves out.
 func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 	switch {
 	case p.choice == collected:
-		// She hasn't said what she wants.
+		// The user hasn't said which files to keep.
 		return len(leftOut) > 0
 	case slices.ContainsFunc(leftOut, entry.isInRootLayer):
-		// A trim deletes the root layer whatever the storage policy is, so she hasn't agreed to that.
+		// berth deletes a finished job's root layer regardless of the storage policy, so the user never agreed to
+		// losing these files.
 		return true
 	case p.choice == written:
 		// A job that only sends its logs or plots to $BERTH_RESULTS must not lose its model.
 		return slices.ContainsFunc(leftOut, entry.mayHaveModel) && !v.resultsHaveModel()
 	default:
-		// She named the directory to keep.
+		// The user named the directory to keep.
 		return false
 	}
 }
@@ -61,7 +65,7 @@ func NeedsRootLayer(dir string) bool {
 	}
 	defer v.close()
 
-	if v.Since.IsZero() {
+	if !v.hasJob() {
 		return false
 	}
 
@@ -78,6 +82,8 @@ func (v *volume) searchAround(area, source string) (found []entry) {
 	if !isWithin(source, area) {
 		return v.search(area, area)
 	}
+
+	// Climb from source up to area, and search the siblings at each level.
 	for inner := source; inner != area; inner = path.Dir(inner) {
 		parent := path.Dir(inner)
 		found = append(found, v.searchExcept(parent, parent, func(name string) bool { return name == inner })...)
@@ -88,7 +94,10 @@ func (v *volume) searchAround(area, source string) (found []entry) {
 // searchRootLayer returns the entries with outputs outside the data directory, such as ~/ray_results, apart from source.
 func (v *volume) searchRootLayer(source string) (found []entry) {
 	workDir := v.workDir()
-	isEntered := func(name string) bool {
+
+	// A directory is split up if it leads to the job's own directories, or if many programs share it, as with /tmp. Its
+	// entries are then judged and named one by one.
+	isSplitUp := func(name string) bool {
 		leadsToJob := isWithin(workDir, name) || isWithin(source, name)
 		return name != source && (leadsToJob || hasUnrelatedEntries(name)) && v.isDir(name)
 	}
@@ -96,32 +105,35 @@ func (v *volume) searchRootLayer(source string) (found []entry) {
 	for queue := []string{rootLayer}; len(queue) > 0; queue = queue[1:] {
 		dir := queue[0]
 
-		// Some subdirectories are searched in a later round, so that their entries are judged and named one by one.
-		var later []string
+		var later []string // the subdirectories to split up
 		entries := v.searchExcept(dir, dir, func(name string) bool {
-			if isEntered(name) {
+			if isSplitUp(name) {
 				later = append(later, name)
 				return true
 			}
 			return name == source || isSystemDir(name) || isDownloadDir(name)
 		})
 
-		// The marks of an environment are in the image, so the root layer only has the packages that the job added.
+		// Packages that the job added to one of the image's Python environments aren't outputs. The search can't skip
+		// them by itself, because the files that mark an environment are in the image, and not in the root layer.
 		for _, e := range entries {
 			switch e.environment {
-			case "":
+			case "": // it has no environment
 				found = append(found, e)
 			case e.name: // it's nothing but the environment
-			default:
+			default: // it has an environment somewhere inside
 				later = append(later, e.name)
 			}
 		}
 		queue = append(queue, later...)
 	}
 
-	// An entry that's too large or too deep to search only counts if it showed some outputs, or never had its turn.
-	hadTurns := v.budget > 0
-	return slices.DeleteFunc(found, func(e entry) bool { return v.isScratch(e.name) || (hadTurns && e.files == 0) })
+	// Drop the entries that showed no outputs, even if they were too large or too deep to search in full. But if the
+	// whole budget is gone, some of them may not have been searched at all, so keep them.
+	searchedEach := v.budget > 0
+	return slices.DeleteFunc(found, func(e entry) bool {
+		return v.isScratch(e.name) || (searchedEach && e.files == 0)
+	})
 }
 
 // isScratch reports whether a name in the root layer is in /tmp or a system directory, and the job doesn't work there.
@@ -193,7 +205,7 @@ func (v *volume) noteIgnored(name string) {
 	}
 }
 
-// searchHidden returns the hidden entries with outputs that searches have passed in the working directory or in source.
+// searchHidden measures the hidden entries that earlier searches have skipped in the working directory or in source.
 // They never become results, because they may be credentials.
 func (v *volume) searchHidden(source string) (found []entry) {
 	workDir := v.workDir()

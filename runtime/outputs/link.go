@@ -35,7 +35,7 @@ func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome,
 	}
 	defer v.close()
 
-	if v.Since.IsZero() || !IsPending(dir) {
+	if !v.hasJob() || !IsPending(dir) {
 		return v.Outcome, nil
 	}
 	if err := os.Truncate(filepath.Join(dir, pendingFile), 0); err != nil { // frees the reserved space
@@ -48,7 +48,10 @@ func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome,
 	p := v.plan()
 	linkErr := v.link(bounded, &p)
 	v.forgetMissing()
-	if outcome := v.outcomeOf(&p, linkErr); outcome != (Outcome{}) || v.Outcome != nil {
+
+	// An empty outcome is only stored to replace that of an earlier attempt.
+	outcome := v.outcomeOf(&p, linkErr)
+	if outcome != (Outcome{}) || v.Outcome != nil {
 		v.Outcome = &outcome
 	}
 
@@ -99,7 +102,7 @@ func (v *volume) link(ctx context.Context, p *plan) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), add) // the plan has seen all of them
+		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), add) // the plan got by with this budget
 	}
 	return firstErr
 }
@@ -206,8 +209,9 @@ func (l *linker) copyOwner(name string, from fs.FileInfo) error {
 }
 
 // Unlink removes the links that Link made on the volume mounted at dir. Call it before a container can write to the
-// volume again. Otherwise, a checkpoint that the container deletes would keep its space. If that container asks to keep
-// the root layer that's on the volume, image is the digest of its image. Otherwise it's "".
+// volume again. Otherwise, a checkpoint that the container deletes would keep its space.
+//
+// image is the digest of that container's image if the container keeps the volume's root layer, and "" otherwise.
 func Unlink(ctx context.Context, dir, image string) error {
 	v, err := openVolume(dir)
 	if err != nil {

@@ -20,7 +20,7 @@ type Outcome struct {
 	HasCollected bool
 	// LeftOut names the largest outputs that aren't among the results, for the user. It's empty if there are none.
 	LeftOut string
-	// Incomplete is set if the user may want them, because she hasn't given them up by choosing other results.
+	// Incomplete is set if the user may want the outputs in LeftOut, and hasn't given them up by choosing others.
 	Incomplete bool
 	// Warning is a message for the job's log, or empty.
 	Warning string

@@ -15,10 +15,10 @@ type plan struct {
 	// source is the directory whose files can become results.
 	source string
 	choice choice
-	// The outputs in source are divided among these lists, unless it's the named directory.
-	taken    []entry
-	tooLarge []entry // they exceed the limits
-	passed   []entry // the job's own results take their place
+	// The outputs in source are divided among these lists. All three are empty if choice is named.
+	taken      []entry // they become results
+	tooLarge   []entry // they exceed the limits
+	overridden []entry // what the job wrote to $BERTH_RESULTS takes their place
 }
 
 // choice says who chose a job's results.
@@ -44,16 +44,17 @@ func (v *volume) plan() plan {
 		entries = v.search(source, source)
 	}
 
+	// A job that has written more than metrics to $BERTH_RESULTS has chosen its own results.
 	declared := v.declaredNames()
 	if slices.ContainsFunc(declared, func(base string) bool { return !isMetricsFile(base) }) {
-		return plan{source: source, choice: written, passed: entries}
+		return plan{source: source, choice: written, overridden: entries}
 	}
 
 	p := plan{source: source, choice: collected}
 	var candidates []entry
 	for _, e := range entries {
 		if slices.Contains(declared, path.Base(e.name)) { // never replace what the job wrote to $BERTH_RESULTS
-			p.passed = append(p.passed, e)
+			p.overridden = append(p.overridden, e)
 		} else {
 			candidates = append(candidates, e)
 		}
@@ -110,7 +111,7 @@ func (v *volume) namedDir() string {
 		}
 		return true, nil
 	})
-	if err == nil {
+	if err == nil { // the walk reached the end without finding a file
 		return ""
 	}
 	return dir

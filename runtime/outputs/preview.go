@@ -14,7 +14,7 @@ type Preview struct {
 	Dir string
 	// Files lists them, relative to Dir. It's the single name "." if the user named Dir, which is taken whole.
 	Files []string
-	// Top has the first entries of Dir that are among them.
+	// Top describes the entries of Dir that are or contain such outputs, up to maxPreviewed of them.
 	Top []fs.FileInfo
 	// Collected is set if berth chose the files by itself. Declared then lists the top-level entries that the job wrote
 	// to $BERTH_RESULTS.

@@ -22,7 +22,7 @@ import (
 const (
 	recordFile = "outputs"
 	// pendingFile exists from the start of an attempt until its outputs are linked. It also reserves the space for
-	// that, because a job often ends by filling its volume.
+	// linking them, because a job often ends by filling its volume.
 	pendingFile = "outputs.pending"
 )
 
@@ -60,9 +60,12 @@ type volume struct {
 	root *os.Root
 
 	budget int // how many more entries may be read in search of outputs
-	// hidden has the hidden entries that searches have passed so far, if they may hold the job's work.
+	// hidden has the hidden entries that searches have skipped so far, if they may hold the job's work.
 	hidden map[string]bool
 }
+
+// hasJob reports whether a job has started on the volume, and Reset hasn't been called since.
+func (r *record) hasJob() bool { return !r.Since.IsZero() }
 
 // openVolume opens the volume mounted at dir. The caller must close it.
 func openVolume(dir string) (*volume, error) {
@@ -106,7 +109,7 @@ func Begin(dir string, job Job) error {
 	defer v.close()
 
 	v.Job = job
-	if v.Since.IsZero() {
+	if !v.hasJob() {
 		v.Since = nextFileTime()
 	}
 	if err := v.save(); err != nil {
@@ -162,7 +165,7 @@ func Reset(dir string) error {
 	}
 	defer v.close()
 
-	if v.Since.IsZero() {
+	if !v.hasJob() {
 		return nil
 	}
 	if err := v.root.RemoveAll(pendingFile); err != nil {

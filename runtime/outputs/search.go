@@ -13,8 +13,8 @@ import (
 	"berth/runtime/archive"
 )
 
-// Limits on the search, which also passes the files that the job didn't write. Each top-level entry has its own limit,
-// so that one dataset can't hide the entries after it.
+// Limits on how many entries a search reads, including those that the job didn't write. Each top-level entry also has
+// its own limit, so that one dataset can't hide the entries after it.
 const (
 	maxSearchedEntries = 200_000
 	maxSearchedPerTop  = 40_000
@@ -28,7 +28,7 @@ type entry struct {
 	bytes int64
 	// hasData is set if it has a regular file, and not just symlinks.
 	hasData bool
-	// model is the highest likelihood among its files.
+	// model says how much the most model-like of its files looks like a trained model.
 	model likelihood
 	// environment is a Python environment in it that the job has installed packages in, or "".
 	environment string

@@ -1,6 +1,13 @@
 // Package outputs finds the files that a job wrote on its volume, and makes them its results. See DESIGN.md.
 //
 // The files are untrusted. All access goes through os.Root, and every search has a limit.
+//
+// The package uses these terms:
+//
+//   - An output is a file that the job created or changed outside $BERTH_RESULTS.
+//   - The source is the directory whose outputs can become results, usually the job's working directory.
+//   - The root layer is the directory on the volume that holds the job's changes to its image.
+//   - A trim frees space on the volume of a finished job, by deleting files that aren't results.
 package outputs
 
 import (

@@ -11,28 +11,26 @@ import (
 	"berth/runtime/archive"
 )
 
-// Links are resolved as text, one element at a time, so they never lead to the host's files. A link can leave the results
-// and come back, through another link to $BERTH_RESULTS. Outside the results, only links on the volume count, and
-// everything else is taken for a directory.
+// This file resolves the symlinks in a job's results. It treats paths as text, one element at a time, so a link never
+// leads to the host's files.
+//
+// A link can leave the results and come back, through another link to $BERTH_RESULTS. Outside the results, only the
+// links on the volume are followed, and every other path is assumed to be a directory.
 
 // maxHops is Linux's limit on the links in one path.
 const maxHops = 40
 
+// resolveLinks fills in Next and Final for every symlink.
 func (s *scanner) resolveLinks(ctx context.Context) error {
 	for i := range s.entries {
 		e := &s.entries[i]
-		if e.Mode.Type() != fs.ModeSymlink {
+		if !e.isLink() {
 			continue
 		}
-		target := e.Target
-		if !path.IsAbs(target) {
-			target = path.Dir(e.Path) + "/" + target
-		}
-		dir, base := path.Split(strings.TrimRight(target, "/"))
-		if dir = s.resolve("/", dir); dir != "" {
-			e.Next, e.Final = path.Join(dir, base), s.resolve(dir, base+target[len(strings.TrimRight(target, "/")):])
-		}
-		if s.text += len(e.Next) + len(e.Final); s.isOverLimit() {
+		s.resolveLink(e)
+
+		s.textBytes += len(e.Next) + len(e.Final)
+		if s.isOverLimit() {
 			return ErrTooLarge
 		}
 		if err := ctx.Err(); err != nil {
@@ -42,66 +40,109 @@ func (s *scanner) resolveLinks(ctx context.Context) error {
 	return nil
 }
 
-// resolve returns where rest leads from a resolved directory, or "" if it leads nowhere.
-func (s *scanner) resolve(at, rest string) string {
-	for hops := 0; rest != ""; {
+// resolveLink fills in e.Next and e.Final. It leaves them empty if the target's directory doesn't exist.
+func (s *scanner) resolveLink(e *entry) {
+	target := e.Target
+	if !path.IsAbs(target) {
+		target = path.Dir(e.Path) + "/" + target // path.Join would drop ".." before the links are followed
+	}
+
+	trimmed := strings.TrimRight(target, "/")
+	trailingSlashes := target[len(trimmed):] // they require the target to be a directory
+	dir, base := path.Split(trimmed)
+
+	dir = s.resolve("/", dir)
+	if dir == "" {
+		return
+	}
+	e.Next = path.Join(dir, base)
+	e.Final = s.resolve(dir, base+trailingSlashes)
+}
+
+// resolve returns where the path rest leads from dir, or "" if it leads nowhere. dir must have no links in it.
+func (s *scanner) resolve(dir, rest string) string {
+	hops := 0
+	for rest != "" {
 		element, after, needsDir := strings.Cut(rest, "/")
-		next := path.Join(at, element)
+		next := path.Join(dir, element)
 		s.lookups++
 		if s.isOverLimit() || isTooDeep(next) || hops > maxHops {
 			return ""
 		}
-		switch target, exists := s.readLink(next, needsDir); {
-		case !exists:
+
+		target, exists := s.readLink(next, needsDir)
+		if !exists {
 			return ""
-		case target == "":
-			at, rest = next, after
-		default:
-			hops++
-			if path.IsAbs(target) {
-				at = "/"
-			}
-			rest = target + rest[len(element):]
 		}
+		if target == "" { // not a link
+			dir = next
+			rest = after
+			continue
+		}
+
+		// Continue with the link's target in place of its name.
+		hops++
+		if path.IsAbs(target) {
+			dir = "/"
+		}
+		rest = target + rest[len(element):]
 	}
-	return at
+	return dir
 }
 
-// readLink returns a link's target, or "" for any other file. name's directory must be resolved.
+// readLink returns a link's target, or "" for any other file. name's directory must have no links in it. If needsDir is
+// set, a result that's neither a directory nor a link counts as missing.
 func (s *scanner) readLink(name string, needsDir bool) (target string, exists bool) {
-	onVolume := path.Join(runtime.DiskRoot, runtime.LayerUpper, name)
-	switch {
-	case Contains(name):
+	if Contains(name) {
 		i, ok := s.byPath[name]
+		if !ok {
+			return "", false
+		}
 		e := &s.entries[i]
-		return e.Target, ok && (!needsDir || e.Mode.IsDir() || e.Target != "")
-	case name == "/", name == path.Dir(runtime.ResultsPath):
+		return e.Target, !needsDir || e.Mode.IsDir() || e.isLink()
+	}
+
+	// The parents of the results directory are never links.
+	if name == "/" || name == path.Dir(runtime.ResultsPath) {
 		return "", true
-	case s.dataDir != "" && isWithin(name, s.dataDir):
-		onVolume = runtime.DiskData + name[len(s.dataDir):]
+	}
+
+	// Any other link on the volume is in the data directory, or among the changes to the root filesystem.
+	onVolume := path.Join(runtime.DiskRoot, runtime.LayerUpper, name)
+	if s.dataDir != "" && isWithin(name, s.dataDir) {
+		onVolume = runtime.DiskData + strings.TrimPrefix(name, s.dataDir)
 	}
 	target, _ = s.volume.Readlink(onVolume) // fails unless it's a link
 	return target, true
 }
 
-// portableTarget returns a link's target in an archive of the directory top. See archive.Source.ContainerPath.
+// portableTarget returns a link's target for an archive of the directory top. If the link leaves top and leads back
+// into it, the target becomes relative, so that it still works in the copy. Any other target is unchanged.
 func (e *entry) portableTarget(top string) string {
-	to := e.Next
+	destination := e.Next
 	if e.Final == top {
-		to = top
+		destination = top
 	}
-	if archive.IsInside(e.Path[len(top)+1:], e.Target) || !isWithin(to, top) {
+
+	nameInTop := e.Path[len(top+"/"):]
+	if archive.IsInside(nameInTop, e.Target) || !isWithin(destination, top) {
 		return e.Target
 	}
-	relative, _ := filepath.Rel(path.Dir(e.Path), to) // both are absolute
+	relative, _ := filepath.Rel(path.Dir(e.Path), destination) // both are absolute
 	return relative
 }
 
-// OutsideLinks returns the links that lead out of the results, relative to the results. Copies lack their targets.
+// OutsideLinks returns the links that lead out of the results, and so are broken in a copy. Their names are relative to
+// the results directory.
 func (t *Tree) OutsideLinks() (names []string) {
 	for i := range t.entries {
 		e := &t.entries[i]
-		if name := strings.TrimPrefix(e.Path, runtime.ResultsPath+"/"); e.Target != "" && !archive.IsInside(name, e.portableTarget(runtime.ResultsPath)) {
+		if !e.isLink() {
+			continue
+		}
+
+		name := e.nameInResults()
+		if !archive.IsInside(name, e.portableTarget(runtime.ResultsPath)) {
 			names = append(names, name)
 		}
 	}
@@ -116,19 +157,27 @@ func (t *Tree) find(name string) (int, error) {
 	if !Contains(name) || isTooDeep(name) || name != path.Clean(name) {
 		return 0, ErrNeedsContainer
 	}
-	parent, err := t.find(path.Dir(name))
+
+	parentIndex, err := t.find(path.Dir(name))
 	if err != nil {
 		return 0, err
 	}
-	i, ok := t.byPath[path.Join(t.entries[parent].Path, path.Base(name))]
-	if !ok && t.entries[parent].Mode.IsDir() {
-		return 0, fs.ErrNotExist
-	}
-	if ok && t.entries[i].Target != "" {
-		i, ok = t.byPath[t.entries[i].Final]
-	}
+	parent := &t.entries[parentIndex]
+
+	i, ok := t.byPath[path.Join(parent.Path, path.Base(name))]
 	if !ok {
+		if parent.Mode.IsDir() {
+			return 0, fs.ErrNotExist
+		}
 		return 0, ErrNeedsContainer
 	}
-	return i, nil
+	if !t.entries[i].isLink() {
+		return i, nil
+	}
+
+	final, ok := t.byPath[t.entries[i].Final]
+	if !ok {
+		return 0, ErrNeedsContainer // the link is broken, or leads out of the results
+	}
+	return final, nil
 }

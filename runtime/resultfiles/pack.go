@@ -17,7 +17,9 @@ import (
 //
 // The index is in gob, since file names don't have to be UTF-8.
 const (
-	packMagic  = "BRP1"
+	packMagic = "BRP1"
+
+	// Positions in the header, in bytes.
 	checksumAt = 4
 	offsetAt   = 8
 	headerSize = 12
@@ -31,7 +33,7 @@ type index struct {
 	Privacy privacy
 }
 
-// Pack returns the index and the content of a small tree.
+// Pack returns the tree and the content of its files as a pack. It builds that in memory, so the tree must be small.
 func (t *Tree) Pack(ctx context.Context) ([]byte, error) {
 	out := bytes.NewBuffer(make([]byte, headerSize))
 	entries := slices.Clone(t.entries)
@@ -55,8 +57,9 @@ func (t *Tree) Pack(ctx context.Context) ([]byte, error) {
 	return pack, nil
 }
 
-// Load verifies a pack and returns its tree, which keeps reading from it.
+// Load verifies a pack and returns its tree. The tree reads its files from pack, which must stay open.
 func Load(pack io.ReaderAt) (*Tree, error) {
+	// from returns a reader for the pack from offset to its end.
 	from := func(offset uint32) io.Reader { return io.NewSectionReader(pack, int64(offset), 1<<32) }
 
 	header := make([]byte, headerSize)

@@ -39,9 +39,9 @@ func (t *Tree) WriteResults(ctx context.Context, w io.Writer, withCollected bool
 // onlyDeclared returns the tree without the files that berth collected by itself.
 func (t *Tree) onlyDeclared() *Tree {
 	declared := &Tree{byPath: map[string]int{}, dir: t.dir, pack: t.pack}
-	declared.add(t.entries[0])
+	declared.add(t.entries[0]) // the results directory itself
 	for _, e := range t.entries[1:] {
-		top, _, _ := strings.Cut(strings.TrimPrefix(e.Path, runtime.ResultsPath+"/"), "/")
+		top, _, _ := strings.Cut(e.nameInResults(), "/")
 		if slices.Contains(t.privacy.Declared, top) {
 			declared.add(e)
 		}
@@ -62,6 +62,8 @@ func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error
 	buffered := bufio.NewWriterSize(w, bufferSize)
 	out := tar.NewWriter(buffered)
 	buffer := make([]byte, bufferSize)
+
+	// A directory's contents come right after it.
 	top := t.entries[first].Path
 	for i := first; i < len(t.entries) && isWithin(t.entries[i].Path, top); i++ {
 		e := &t.entries[i]
@@ -93,7 +95,7 @@ func (t *Tree) WriteArchive(ctx context.Context, w io.Writer, name string) error
 func (e *entry) header(top, topName string) *tar.Header {
 	header := &tar.Header{Name: topName + e.Path[len(top):], ModTime: e.ModTime, Mode: int64(e.Mode.Perm())}
 	switch e.Mode.Type() {
-	case 0:
+	case 0: // a regular file
 		header.Typeflag = tar.TypeReg
 		header.Size = e.Size
 	case fs.ModeDir:
@@ -115,17 +117,21 @@ func (t *Tree) copyContent(ctx context.Context, w io.Writer, e *entry, buffer []
 	if e.Size == 0 || ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	content := t.pack
-	if content == nil {
+	if content == nil { // the files are on a mounted volume
 		file, err := t.open(e)
 		if err != nil {
 			return err
 		}
 		defer file.Close()
-		// A stalled client must not keep the volume busy.
-		defer context.AfterFunc(ctx, func() { _ = file.Close() })()
 		content = file
+
+		// Close the file as soon as ctx is done, so that a stalled client doesn't keep the volume busy.
+		stop := context.AfterFunc(ctx, func() { _ = file.Close() })
+		defer stop()
 	}
+
 	n, err := io.CopyBuffer(w, io.NewSectionReader(content, e.Offset, e.Size), buffer)
 	if err == nil && n < e.Size {
 		return errChanged
@@ -143,7 +149,8 @@ func (t *Tree) open(e *entry) (*os.File, error) {
 		return nil, err
 	}
 	defer root.Close()
-	file, err := root.OpenFile(e.Path[len(runtime.ResultsPath)+1:], platform.ReadFlags, 0)
+
+	file, err := root.OpenFile(e.nameInResults(), platform.ReadFlags, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -158,26 +165,37 @@ func (t *Tree) List(name string) (*listing.Listing, error) {
 	first, err := t.find(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list files: %s doesn't exist", name)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
+
 	top := &t.entries[first]
 	l := &listing.Listing{Path: name, File: top.describe(name)}
 	if top.Mode.IsDir() {
 		l.Entries = []listing.File{}
 	}
-	for i, text := first+1, 0; i < len(t.entries) && isWithin(t.entries[i].Path, top.Path); i++ {
+
+	// Everything below a directory comes right after it. List only its own entries.
+	textBytes := 0
+	for i := first + 1; i < len(t.entries) && isWithin(t.entries[i].Path, top.Path); i++ {
 		e := &t.entries[i]
 		if path.Dir(e.Path) != top.Path {
 			continue
 		}
+
+		// A listing says what type of file each link leads to.
 		file := e.describe(e.Path)
-		if final, ok := t.byPath[e.Final]; ok {
+		if e.Final != "" {
+			final, inResults := t.byPath[e.Final]
+			if !inResults {
+				return nil, ErrNeedsContainer // the target may be in the image
+			}
 			file.TargetType = listdir.TypeOf(t.entries[final].Mode)
-		} else if e.Final != "" {
-			return nil, ErrNeedsContainer // the target may be in the image
 		}
-		if text += len(file.Name) + len(file.Target); len(l.Entries) == listing.MaxEntries || text > listdir.MaxText {
+
+		textBytes += len(file.Name) + len(file.Target)
+		if len(l.Entries) == listing.MaxEntries || textBytes > listdir.MaxText {
 			l.Truncated = true
 			break
 		}

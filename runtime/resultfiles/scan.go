@@ -39,7 +39,8 @@ type Limits struct {
 
 const (
 	maxDepth = 32
-	// Averages for each of Limits.Entries.
+
+	// A scan's other limits are multiples of Limits.Entries.
 	textPerEntry    = 200 // bytes of paths and link targets
 	lookupsPerEntry = 8   // path elements in the resolution of links
 )
@@ -53,7 +54,8 @@ type Tree struct {
 	privacy privacy
 }
 
-// privacy holds the results of outputs.Declared.
+// privacy says which results are private, as returned by outputs.Declared. If berth has collected any files by itself,
+// only the top-level entries in Declared are known not to be among them.
 type privacy struct {
 	HasCollected bool
 	Declared     []string
@@ -72,6 +74,11 @@ type entry struct {
 	Final  string // Target, fully resolved; empty if the link is broken
 }
 
+func (e *entry) isLink() bool { return e.Mode.Type() == fs.ModeSymlink }
+
+// nameInResults returns the entry's path relative to the results directory.
+func (e *entry) nameInResults() string { return strings.TrimPrefix(e.Path, runtime.ResultsPath+"/") }
+
 func (t *Tree) add(e entry) {
 	t.byPath[e.Path] = len(t.entries)
 	t.entries = append(t.entries, e)
@@ -85,6 +92,7 @@ func isWithin(name, dir string) bool {
 	return ok && (rest == "" || rest[0] == '/')
 }
 
+// scanner builds a Tree.
 type scanner struct {
 	*Tree
 	limits  Limits
@@ -92,8 +100,11 @@ type scanner struct {
 	dataDir string
 	user    uint32 // the image's user, who owns the results directory
 
-	names, text, lookups int
-	bytes                int64
+	// These count what the scan has used of its limits.
+	names     int   // directory entries read
+	textBytes int   // in paths and link targets
+	lookups   int   // path elements visited while resolving links
+	fileBytes int64 // sizes of regular files
 }
 
 // Scan indexes the results on a mounted volume. dataDir is where containers see its data directory, if anywhere.
@@ -127,37 +138,45 @@ func Scan(ctx context.Context, volume, dataDir string, limits Limits) (*Tree, er
 	return s.Tree, nil
 }
 
-// scan adds the file base in parent, and everything below it.
+// scan adds the file base in parent, and everything below it. name is the file's path in a container.
 func (s *scanner) scan(ctx context.Context, parent *os.Root, base, name string) error {
 	info, err := parent.Lstat(base)
 	if err != nil {
 		return err
 	}
+
 	e := entry{Path: name, Mode: info.Mode(), ModTime: info.ModTime().UTC()}
 	if e.Mode.IsRegular() {
 		e.Size = info.Size()
-	} else if e.Mode.Type() == fs.ModeSymlink {
-		if e.Target, err = parent.Readlink(base); err != nil {
+	}
+	if e.isLink() {
+		e.Target, err = parent.Readlink(base)
+		if err != nil {
 			return err
 		}
 	}
-	s.text += len(name) + len(e.Target)
-	if s.isOverLimit() || isTooDeep(name) || s.limits.Bytes > 0 && e.Size > s.limits.Bytes-s.bytes {
+
+	s.textBytes += len(name) + len(e.Target)
+	tooManyBytes := s.limits.Bytes > 0 && e.Size > s.limits.Bytes-s.fileBytes
+	if s.isOverLimit() || isTooDeep(name) || tooManyBytes {
 		return ErrTooLarge
 	}
 	if !s.mayRead(info) {
 		return ErrNeedsContainer
 	}
-	s.bytes += e.Size
+
+	s.fileBytes += e.Size
 	s.add(e)
 	if !info.IsDir() {
 		return ctx.Err()
 	}
+
 	dir, err := parent.OpenRoot(base + "/.") // fails instead of blocking if base has become a pipe
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+
 	names, err := s.readNames(dir)
 	if err != nil {
 		return err
@@ -177,11 +196,15 @@ func (s *scanner) readNames(dir *os.Root) ([]string, error) {
 		return nil, err
 	}
 	defer file.Close()
+
+	// Ask for one more name than the limit allows, to find out whether there are too many.
 	names, err := file.Readdirnames(s.limits.Entries - s.names + 1)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if s.names += len(names); s.isOverLimit() {
+
+	s.names += len(names)
+	if s.isOverLimit() {
 		return nil, ErrTooLarge
 	}
 	slices.Sort(names)
@@ -190,7 +213,7 @@ func (s *scanner) readNames(dir *os.Root) ([]string, error) {
 
 func (s *scanner) isOverLimit() bool {
 	n := s.limits.Entries
-	return s.names > n || s.text > n*textPerEntry || s.lookups > n*lookupsPerEntry
+	return s.names > n || s.textBytes > n*textPerEntry || s.lookups > n*lookupsPerEntry
 }
 
 func isTooDeep(name string) bool {
@@ -204,7 +227,7 @@ func (s *scanner) mayRead(info fs.FileInfo) bool {
 		needed = 0o555
 	}
 	if ownerOf(info) == s.user {
-		needed &= 0o700
+		needed &= 0o700 // only the owner's bits apply
 	}
 	return s.user == 0 || info.Mode()&needed == needed
 }

@@ -37,9 +37,9 @@ var superblockRules = []struct {
 	{"features", 0x60, 1, 0x2c2, 0x14}, // s_feature_incompat, ignoring meta_bg and needs_recovery
 	{"features", 0x64, 1, 0x46b, 0},    // s_feature_ro_compat
 
-	{"block size", 0x18, 2, 2, 0},
+	{"block size", 0x18, 2, 2, 0}, // 2 means 4 KiB
 	{"group size", 0x20, 2, 32768, 0},
-	{"error behavior", 0x3c, 1, 2, 0}, // an error must not panic the host
+	{"error behavior", 0x3c, 1, 2, 0}, // 2 means remount read-only, because an error must not panic the host
 	{"operating system", 0x48, 1, 0, 0},
 	{"revision", 0x4c, 1, 1, 0},
 	{"first inode", 0x54, 1, 11, 0},
@@ -109,6 +109,7 @@ func fsckAndVerify(ctx context.Context, image *os.File, options ...string) error
 		return err
 	}
 
+	// Finally, the superblock must mark the filesystem as clean.
 	const (
 		incompatOffset = 0x60
 		needsRecovery  = 0x4

@@ -218,16 +218,21 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		return nil // some ranks are still active
 	}
 
-	// Stay quiet in the middle of a restart loop, and about stops that the owner expects.
 	latest := in.Run(inst.Run)
 	startsAgain := latest != nil && latest.ID != e.Run // the instance already has a newer run
+
+	// Stay quiet in the middle of a restart loop: the run was a restart, was short, and another restart follows it.
 	wasRestart := run.Restarts > 0
-	countedAgain := (startsAgain && latest.Restarts > run.Restarts) || run.IsAsleepAfterCrash()
-	inRestartLoop := wasRestart && countedAgain && wasShort(run)
+	restartFollows := (startsAgain && latest.Restarts > run.Restarts) || run.IsAsleepAfterCrash()
+	if wasRestart && restartFollows && wasShort(run) {
+		return nil
+	}
+
+	// Also stay quiet about stops that the owner expects.
 	rankStoppedOnRequest := slices.ContainsFunc(ranks, func(r *model.Run) bool {
 		return isStopIntended(in.Instance(r.Instance), r)
 	})
-	if inRestartLoop || rankStoppedOnRequest || isStopIntended(inst, run) {
+	if rankStoppedOnRequest || isStopIntended(inst, run) {
 		return nil
 	}
 

@@ -151,6 +151,7 @@ func Accept(accepted, added, current []model.Offer) []model.Offer {
 	}
 	union := joinOffers(slices.Concat(added, accepted))
 
+	// The added offers come first in the union, so the past offers that are dropped are the oldest ones.
 	past := 0
 	return slices.DeleteFunc(union, func(o model.Offer) bool {
 		if stillOffered[withoutAmounts(o)] {
@@ -236,11 +237,15 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 			continue
 		}
 
-		if !a.Covers(model.Offer{Kind: model.OfferShareUser, Name: s.Name}) {
+		// An offer that names no user or workspace stands for all of them.
+		acceptedForAllUsers := a.Covers(model.Offer{Kind: model.OfferShareUser, Name: s.Name})
+		if !acceptedForAllUsers {
 			s.Users = a.acceptedUsers(&s)
 			s.IsLimited = true
 		}
-		if !a.Covers(model.Offer{Kind: model.OfferShare, Name: s.Name}) {
+
+		acceptedForAllWorkspaces := a.Covers(model.Offer{Kind: model.OfferShare, Name: s.Name})
+		if !acceptedForAllWorkspaces {
 			s.Workspaces = a.acceptedWorkspaces(&s)
 			if len(s.Workspaces) == 0 {
 				continue // an empty list would allow all of them

@@ -56,8 +56,10 @@ func createMountSources(spec runtime.Spec) (err error) {
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
 	spec := c.specs[call.ID]
-	args := call.Spec.Command[1:]
 	c.mu.Unlock()
+
+	// The command line is "berth-helper SUBCOMMAND PATH ...".
+	args := call.Spec.Command[1:]
 
 	var err error
 	switch args[0] {
@@ -81,7 +83,11 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		err = errors.Join(err, readErr)
 	case "tar-results":
 		var readErr error
-		results := archive.Source{Path: HostPath(spec, runtime.ResultsPath), Name: "results", ContainerPath: runtime.ResultsPath}
+		results := archive.Source{
+			Path:          HostPath(spec, runtime.ResultsPath),
+			Name:          "results",
+			ContainerPath: runtime.ResultsPath,
+		}
 		outputs := archive.Source{Path: HostPath(spec, args[1]), ContainerPath: args[1]}
 		err = archive.PackWithOutputs(call.Stdout, func(err error) { readErr = err }, results, outputs, call.Stdin)
 		err = errors.Join(err, readErr)
@@ -96,7 +102,8 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	return 0
 }
 
-// writeSetupReport writes an archive with the report of a setup that matches no upload.
+// writeSetupReport writes an archive with an empty report. A real setup job leaves a report of the uploaded files that
+// it used. An empty one matches no upload, so the setup's image is never reused.
 func writeSetupReport(w io.Writer) error {
 	const report = "{}"
 	packed := tar.NewWriter(w)

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// hostTest is the state that the steps for one host share.
+// hostTest is the state that the steps for one host share. Most steps use a long-running instance named box.
 type hostTest struct {
 	*machine
-	deb   string
-	pid   string // process ID of the container of the instance box
+	deb   string // path of the Debian package under test
+	pid   string // ID of the first process in box's container
 	acked int    // number of templates whose creation was acknowledged before the power cut
 }
 
@@ -30,11 +30,13 @@ func (h *hostTest) printDiagnostics(ctx context.Context) {
 	fmt.Fprintln(os.Stderr, out)
 }
 
+// instanceField returns a top-level field of an instance's JSON, formatted as text.
 func (h *hostTest) instanceField(ctx context.Context, name, field string) (string, error) {
 	out, err := h.sh(ctx, "berth get %s -o json", name)
 	if err != nil {
 		return "", err
 	}
+
 	var fields map[string]any
 	if err := json.Unmarshal([]byte(out), &fields); err != nil {
 		return "", fmt.Errorf("berth get: %w\n%s", err, out)
@@ -42,11 +44,14 @@ func (h *hostTest) instanceField(ctx context.Context, name, field string) (strin
 	return fmt.Sprint(fields[field]), nil
 }
 
-// waitForNewRun waits until an instance has a new running run. A daemon that has just started may
-// still report the run from before the boot.
-func (h *hostTest) waitForNewRun(ctx context.Context, name, before string) error {
-	const script = `case $(berth get %s -o json) in *'"run": "%s"'*) ;; *'"status": "RUNNING"'*) echo has a new run ;; esac`
-	return h.eventually(ctx, 2*time.Minute, "has a new run", script, name, before)
+// waitForNewRun waits until an instance is running with a run other than oldRun. Its status alone isn't enough, because
+// a daemon that has just started may still report the run from before the boot.
+func (h *hostTest) waitForNewRun(ctx context.Context, name, oldRun string) error {
+	const script = `case $(berth get %s -o json) in
+	*'"run": "%s"'*) ;;
+	*'"status": "RUNNING"'*) echo has a new run ;;
+esac`
+	return h.eventually(ctx, 2*time.Minute, "has a new run", script, name, oldRun)
 }
 
 // containerPID returns the ID of the first process in an instance's container.
@@ -55,7 +60,10 @@ func (h *hostTest) containerPID(ctx context.Context, name string) (string, error
 	if err != nil {
 		return "", err
 	}
-	return h.sh(ctx, "/usr/lib*/berth/ctr -a /var/lib/berth/containerd/containerd.sock -n berth task ls | awk -v run=%s '$1 == run { print $2 }'", run)
+
+	// ctr prints a line for each container, with its ID and its PID. A container has the same ID as its run.
+	const listTasks = "/usr/lib*/berth/ctr -a /var/lib/berth/containerd/containerd.sock -n berth task ls"
+	return h.sh(ctx, listTasks+" | awk -v run=%s '$1 == run { print $2 }'", run)
 }
 
 // checkSameContainer checks that the instance box is running in the same container as before.
@@ -63,18 +71,22 @@ func (h *hostTest) checkSameContainer(ctx context.Context) error {
 	if err := h.eventually(ctx, time.Minute, `"status": "RUNNING"`, "berth get box -o json"); err != nil {
 		return err
 	}
+
 	pid, err := h.containerPID(ctx, "box")
-	if err == nil && (pid != h.pid || pid == "") {
-		err = fmt.Errorf("the first process of the container is %q now, and was %q before", pid, h.pid)
+	if err != nil {
+		return err
 	}
-	return err
+	if pid != h.pid || pid == "" {
+		return fmt.Errorf("the first process of the container is %q now, and was %q before", pid, h.pid)
+	}
+	return nil
 }
 
-// demoImage writes the image archive for the host's instances and returns the path of the
-// archive.
+// demoImage writes an archive of the image that the instances run, and returns its path.
 func demoImage(ctx context.Context, dir string) (string, error) {
 	archive := filepath.Join(dir, "demo.tar")
-	out, err := exec.CommandContext(ctx, "go", "run", "./test/tools/demo-image", "-o", archive, "-name", "demo:latest").CombinedOutput()
+	cmd := exec.CommandContext(ctx, "go", "run", "./test/tools/demo-image", "-o", archive, "-name", "demo:latest")
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("create the image: %w: %s", err, out)
 	}

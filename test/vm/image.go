@@ -15,10 +15,11 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// packages lists the packages of the bare host: the packages that Debian's installer would
-// install, the dependencies of the berth package (the host has no network for a download), an SSH
-// server for the tests, programs for RDMA, and SELinux's policy. It also has other daemons that a used machine runs,
-// which setupScript disables. Debian's kernel for clouds has no soft RoCE.
+// packages lists what's installed on the "bare host", the VM that each test starts from:
+//   - what Debian's installer would install, with the full kernel, because the cloud kernel has no software RDMA
+//   - the dependencies of the berth package, because the VM can't download them
+//   - an SSH server, programs for RDMA, and SELinux's policy
+//   - daemons that real machines often run, such as Docker, which setupScript disables until a step needs them
 var packages = []string{
 	"systemd-sysv", "systemd-timesyncd", "udev", "dbus", "linux-image-amd64", "initramfs-tools", "kmod",
 	"apparmor", "iproute2", "iputils-ping", "procps", "ca-certificates", "openssh-server", "nftables", "curl",
@@ -26,8 +27,7 @@ var packages = []string{
 	"network-manager", "multipath-tools", "udisks2", "selinux-policy-default", "policycoreutils", "rpm",
 }
 
-// setupScript is a script that runs in the host's root directory after the installation of the
-// packages.
+// setupScript runs in the host's root directory once the packages are installed.
 const setupScript = `
 cat > etc/systemd/network/10-vm.network <<E
 [Match]
@@ -50,24 +50,26 @@ cp boot/vmlinuz-* ../vmlinuz
 cp boot/initrd.img-* ../initrd
 `
 
-// smallInitrd is a hook of mmdebstrap. An initrd with the drivers of all disks would slow down each boot.
+// smallInitrd is an mmdebstrap option that limits the initrd to the drivers that the VM needs, so that it boots faster.
 const smallInitrd = `--essential-hook=cd "$1" && mkdir -p etc/initramfs-tools/conf.d usr/share/initramfs-tools/modules.d &&
 echo MODULES=list > etc/initramfs-tools/conf.d/vm &&
 printf '%s\n' virtio_pci virtio_blk crc32c_generic ext4 > usr/share/initramfs-tools/modules.d/vm`
 
-// baseImage returns the directory with the disk, the kernel and the SSH key of a bare host. If
-// no directory exists for this list of packages, baseImage creates the directory. To get
-// updates of Debian, delete the directory.
+// baseImage returns a directory with the disk, kernel and SSH key of a bare host. The directory is cached, and is
+// rebuilt when the packages or scripts above change. To get Debian's updates, delete it.
 func baseImage(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
+
 	sum := sha256.Sum256([]byte(strings.Join(packages, " ") + smallInitrd + setupScript))
 	dir := filepath.Join(cache, "berth", fmt.Sprintf("vm-%x", sum[:6]))
 	if _, err := os.Stat(filepath.Join(dir, "disk.img")); err == nil {
 		return dir, nil
 	}
+
+	// Build under a temporary name, so that an interrupted build isn't mistaken for a complete one.
 	logf("creating the bare host's disk in %s", dir)
 	fresh := dir + ".new"
 	if err := os.RemoveAll(fresh); err != nil {
@@ -79,6 +81,7 @@ func baseImage(ctx context.Context) (string, error) {
 	return dir, os.Rename(fresh, dir)
 }
 
+// makeImage builds the contents of baseImage's directory in dir.
 func makeImage(ctx context.Context, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -86,17 +89,21 @@ func makeImage(ctx context.Context, dir string) error {
 	if err := makeKey(dir); err != nil {
 		return err
 	}
-	root, disk := filepath.Join(dir, "root"), filepath.Join(dir, "disk.img")
-	for _, step := range [][]string{
+
+	// Install Debian into a directory, configure it, and copy it into a disk image.
+	root := filepath.Join(dir, "root")
+	disk := filepath.Join(dir, "disk.img")
+	commands := [][]string{
 		{"mmdebstrap", "--quiet", "--variant=minbase", "--mode=root", "--include=" + strings.Join(packages, ","),
 			"--aptopt=Acquire::Languages \"none\"", "--dpkgopt=path-exclude=/usr/share/doc/*",
 			"--dpkgopt=path-exclude=/usr/share/locale/*", smallInitrd, "bookworm", root},
 		{"bash", "-euc", "cd " + root + setupScript},
 		{"truncate", "--size=6G", disk},
 		{"mkfs.ext4", "-q", "-F", "-d", root, disk},
-	} {
-		if out, err := exec.CommandContext(ctx, step[0], step[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w\n%s", step[0], err, out)
+	}
+	for _, args := range commands {
+		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w\n%s", args[0], err, out)
 		}
 	}
 	return os.RemoveAll(root)
@@ -108,16 +115,18 @@ func makeKey(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	block, err := ssh.MarshalPrivateKey(private, "berth vm-test")
 	if err != nil {
 		return err
 	}
-	line, err := ssh.NewPublicKey(public)
+	sshPublic, err := ssh.NewPublicKey(public)
 	if err != nil {
 		return err
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, "key"), pem.EncodeToMemory(block), 0o600); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(dir, "key.pub"), ssh.MarshalAuthorizedKey(line), 0o600)
+	return os.WriteFile(filepath.Join(dir, "key.pub"), ssh.MarshalAuthorizedKey(sshPublic), 0o600)
 }

@@ -18,7 +18,8 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// machine is a bare host in software emulation. The disk keeps its content between boots.
+// machine is a VM that qemu emulates in software. Its disk keeps its contents between boots. In this package, "the
+// host" is the VM, and "this machine" is the real one that runs the test.
 type machine struct {
 	dir         string   // has disk.img, vmlinuz, initrd and the console logs
 	sizeArgs    []string // qemu options for memory and processors
@@ -32,7 +33,7 @@ type machine struct {
 	disk    *disk // disk of the latest boot
 	sshPort int
 	qemu    *exec.Cmd
-	ended   chan struct{}
+	ended   chan struct{} // closed once qemu has exited and the disk is closed
 	client  *ssh.Client
 }
 
@@ -62,6 +63,7 @@ func newMachine(ctx context.Context, base, dir string) (*machine, error) {
 			return nil, fmt.Errorf("copy %s: %w: %s", file, err, out)
 		}
 	}
+
 	key, err := os.ReadFile(filepath.Join(base, "key"))
 	if err != nil {
 		return nil, err
@@ -81,28 +83,23 @@ func (m *machine) boot(ctx context.Context) error {
 	}
 	m.boots++
 	m.sshPort = port
-	inDir := func(file string) string { return filepath.Join(m.dir, file) }
-	// The emulation doesn't use KVM, because nested KVM may hang. It's faster with a plain x86-64-v2 CPU, and without the
-	// kernel's mitigations for speculative execution.
-	args := slices.Concat([]string{"-accel", accelerator, "-cpu", "Nehalem",
-		"-display", "none", "-vga", "none", "-monitor", "none", "-no-reboot", "-kernel", inDir("vmlinuz"), "-initrd", inDir("initrd"),
-		"-append", "root=/dev/vda rw console=ttyS0 systemd.unified_cgroup_hierarchy=1 mitigations=off " + m.kernelArgs,
-		"-drive", "file=nbd:unix:" + inDir("disk.sock") + ",if=virtio,format=raw,cache=writeback",
-		"-nic", fmt.Sprintf("user,model=virtio-net-pci,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22%s", port, m.forwards),
-		"-serial", fmt.Sprintf("file:%s", m.consolePath())}, m.sizeArgs, m.networkArgs)
-	m.qemu = exec.Command("qemu-system-x86_64", args...)
+
+	m.qemu = exec.Command("qemu-system-x86_64", m.qemuArgs()...)
 	var stderr bytes.Buffer
 	m.qemu.Stderr = &stderr
 	if err := m.qemu.Start(); err != nil {
 		m.disk.waitClosed()
 		return fmt.Errorf("start qemu: %w", err)
 	}
+
 	m.ended = make(chan struct{})
 	go func(cmd *exec.Cmd, disk *disk, ended chan struct{}) {
 		_ = cmd.Wait()
 		disk.waitClosed()
 		close(ended)
 	}(m.qemu, m.disk, m.ended)
+
+	// Keep trying to log in until the SSH server is up.
 	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
 	for {
@@ -117,6 +114,31 @@ func (m *machine) boot(ctx context.Context) error {
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
+}
+
+// qemuArgs returns qemu's arguments for the current boot.
+//
+// The emulation doesn't use KVM, because nested KVM may hang. It's faster with a plain x86-64-v2 CPU, and without the
+// kernel's mitigations for speculative execution.
+func (m *machine) qemuArgs() []string {
+	inDir := func(file string) string { return filepath.Join(m.dir, file) }
+	nic := fmt.Sprintf("user,model=virtio-net-pci,restrict=on,hostfwd=tcp:127.0.0.1:%d-:22%s", m.sshPort, m.forwards)
+
+	args := []string{
+		"-accel", accelerator,
+		"-cpu", "Nehalem",
+		"-display", "none",
+		"-vga", "none",
+		"-monitor", "none",
+		"-no-reboot",
+		"-kernel", inDir("vmlinuz"),
+		"-initrd", inDir("initrd"),
+		"-append", "root=/dev/vda rw console=ttyS0 systemd.unified_cgroup_hierarchy=1 mitigations=off " + m.kernelArgs,
+		"-drive", "file=nbd:unix:" + inDir("disk.sock") + ",if=virtio,format=raw,cache=writeback",
+		"-nic", nic,
+		"-serial", "file:" + m.consolePath(),
+	}
+	return slices.Concat(args, m.sizeArgs, m.networkArgs)
 }
 
 func (m *machine) consolePath() string {
@@ -147,15 +169,19 @@ func freePort() (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
+// dial logs in to the host as root, through the forwarded SSH port.
 func (m *machine) dial(ctx context.Context, port int) (*ssh.Client, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return nil, err
 	}
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	// The host key needs no check, because the host runs on this machine.
+
+	_ = conn.SetDeadline(time.Now().Add(30 * time.Second)) // only for the handshake
 	c, channels, requests, err := ssh.NewClientConn(conn, "vm", &ssh.ClientConfig{
-		User: "root", Auth: []ssh.AuthMethod{ssh.PublicKeys(m.signer)}, HostKeyCallback: ssh.InsecureIgnoreHostKey(),
+		User: "root",
+		Auth: []ssh.AuthMethod{ssh.PublicKeys(m.signer)},
+		// The host key needs no check, because the host runs on this machine.
+		HostKeyCallback: ssh.InsecureIgnoreHostKey(),
 	})
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -164,26 +190,32 @@ func (m *machine) dial(ctx context.Context, port int) (*ssh.Client, error) {
 	return ssh.NewClient(c, channels, requests), nil
 }
 
-// sh runs a script on the host and returns the output. The text of an error contains the output
-// too.
+// sh runs a bash script on the host and returns its output, which any error also includes. script is a format string
+// for args, so a literal percent sign must be doubled.
 func (m *machine) sh(ctx context.Context, script string, args ...any) (string, error) {
 	return m.shWithInput(ctx, nil, script, args...)
 }
 
+// shWithInput is like sh, with input as the script's standard input.
 func (m *machine) shWithInput(ctx context.Context, input io.Reader, script string, args ...any) (string, error) {
 	script = fmt.Sprintf(script, args...)
-	// A hanging host doesn't answer the request for a session either, so a timer closes the
-	// connection.
-	defer time.AfterFunc(commandTimeout, m.markHung(m.client)).Stop()
+
+	// Start watching for a hang before opening the session, because a hung host doesn't answer that request either.
+	timeout := time.AfterFunc(commandTimeout, m.markHung(m.client))
+	defer timeout.Stop()
 	finished := make(chan struct{})
 	defer close(finished)
 	go m.sendKeepalives(m.client, finished)
+
 	session, err := m.client.NewSession()
 	if err != nil {
 		return "", fmt.Errorf("log in: %w", err)
 	}
 	defer func() { _ = session.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = session.Close() })()
+
+	stopWatchingContext := context.AfterFunc(ctx, func() { _ = session.Close() })
+	defer stopWatchingContext()
+
 	session.Stdin = input
 	out, err := session.CombinedOutput("exec bash --norc -euo pipefail -c " + quote(script))
 	text := strings.TrimSpace(string(out))
@@ -193,8 +225,7 @@ func (m *machine) shWithInput(ctx context.Context, input io.Reader, script strin
 	return text, nil
 }
 
-// eventually repeats a script until the script succeeds. The argument want describes the
-// expected state in the error.
+// eventually repeats a script until it succeeds and its output contains want.
 func (m *machine) eventually(ctx context.Context, timeout time.Duration, want, script string, args ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -211,7 +242,7 @@ func (m *machine) eventually(ctx context.Context, timeout time.Duration, want, s
 	}
 }
 
-// expect runs a script and checks that the output has a text.
+// expect runs a script, and checks that it succeeds and that its output contains want.
 func (m *machine) expect(ctx context.Context, want, script string, args ...any) error {
 	out, err := m.sh(ctx, script, args...)
 	if err != nil {
@@ -223,7 +254,8 @@ func (m *machine) expect(ctx context.Context, want, script string, args ...any) 
 	return nil
 }
 
-// sendKeepalives tells a hanging host from a slow command, until finished is closed.
+// sendKeepalives pings the host until finished is closed, and marks it as hung if it doesn't answer. That detects a
+// hang sooner than commandTimeout, which has to allow for slow commands.
 func (m *machine) sendKeepalives(client *ssh.Client, finished <-chan struct{}) {
 	for {
 		select {
@@ -245,6 +277,7 @@ func (m *machine) markHung(client *ssh.Client) func() {
 	}
 }
 
+// quote quotes s as a single shell word.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // upload copies a file from this machine to the host.
@@ -286,5 +319,6 @@ func (m *machine) clearConnection() {
 	if m.client != nil {
 		_ = m.client.Close()
 	}
-	m.client, m.qemu = nil, nil
+	m.client = nil
+	m.qemu = nil
 }

@@ -26,7 +26,7 @@ import (
 
 func logf(format string, args ...any) { fmt.Printf("vm: "+format+"\n", args...) }
 
-// step is one check of a subject T. Later steps see the changes of earlier steps.
+// step is one check of a host or cluster (see subject). Later steps see the changes that earlier steps made.
 type step[T any] struct {
 	what string
 	do   func(context.Context, T) error
@@ -41,8 +41,10 @@ func main() {
 	keep := flag.Bool("keep", false, "keep the disk and the console logs of the host if a step fails")
 	isCluster := flag.Bool("cluster", false, "test a cluster of three hosts instead of the package on one host")
 	flag.Parse()
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+
 	test := testHost
 	if *isCluster {
 		test = testCluster
@@ -53,8 +55,8 @@ func main() {
 	}
 }
 
-// testFunc runs all steps on new hosts. The arguments are the directory of baseImage, an empty
-// directory for the files of the hosts, and the path of the Debian package.
+// testFunc runs all steps on new hosts. base is the directory that baseImage returned, dir is an empty directory for
+// the hosts' files, and deb is the path of the Debian package.
 type testFunc func(ctx context.Context, base, dir, deb string) error
 
 // run runs the test with the newest Debian package, and once more if an emulated machine has hung.
@@ -68,6 +70,7 @@ func run(ctx context.Context, keep bool, test testFunc) error {
 	if err != nil {
 		return err
 	}
+
 	err = runOnce(ctx, keep, base, deb, test)
 	if errors.Is(err, errHung) {
 		logf("%v; all steps are repeated on a new machine, with slower emulation", err)
@@ -84,11 +87,13 @@ func run(ctx context.Context, keep bool, test testFunc) error {
 // Software emulation hangs like this from time to time, independently of berth (see fastAccelerator).
 var errHung = errors.New("the emulated machine hangs")
 
+// runOnce runs the test in a temporary directory. If keep is set, the directory stays after a failure.
 func runOnce(ctx context.Context, keep bool, base, deb string, test testFunc) error {
 	dir, err := os.MkdirTemp("", "berth-vm")
 	if err != nil {
 		return err
 	}
+
 	err = test(ctx, base, dir, deb)
 	if err == nil || !keep {
 		return errors.Join(err, os.RemoveAll(dir))
@@ -97,6 +102,8 @@ func runOnce(ctx context.Context, keep bool, base, deb string, test testFunc) er
 	return err
 }
 
+// testHost tests the Debian package on one host, and then the RPM package on another. It skips a host if -run selects
+// none of its steps.
 func testHost(ctx context.Context, base, dir, deb string) error {
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
@@ -140,6 +147,7 @@ func runOnNewHost(ctx context.Context, base, dir, deb string, steps []step[*host
 		return runSteps(ctx, host, steps)
 	}
 
+	// With -hold, run one step at a time, and pause after each failure.
 	var errs []error
 	for i := range steps {
 		err := runSteps(ctx, host, steps[i:i+1])
@@ -176,16 +184,18 @@ type subject interface {
 	printDiagnostics(ctx context.Context)
 }
 
+// runSteps runs steps in order, and stops at the first one that fails.
 func runSteps[T subject](ctx context.Context, subject T, steps []step[T]) error {
 	for _, s := range steps {
-		at := time.Now()
-		if err := s.do(ctx, subject); err != nil && subject.isHung(ctx) {
-			return fmt.Errorf("%s: %w: %w", s.what, errHung, err)
-		} else if err != nil {
+		start := time.Now()
+		if err := s.do(ctx, subject); err != nil {
+			if subject.isHung(ctx) {
+				return fmt.Errorf("%s: %w: %w", s.what, errHung, err)
+			}
 			subject.printDiagnostics(context.WithoutCancel(ctx))
 			return fmt.Errorf("%s: %w", s.what, err)
 		}
-		logf("ok: %s (%.1f s)", s.what, time.Since(at).Seconds())
+		logf("ok: %s (%.1f s)", s.what, time.Since(start).Seconds())
 	}
 	return nil
 }

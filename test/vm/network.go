@@ -14,6 +14,7 @@ const printAddress = `address() { nsenter -t $1 --net ip -o -4 addr show eth0 | 
 // small, so two instances are restarted again and again. Other daemons that manage interfaces and disks run meanwhile,
 // and restart during every fifth round.
 func reachEveryContainer(ctx context.Context, h *hostTest) error {
+	// The shell functions come from scripts/daemons.sh. Save the state of berth's devices, to compare it at the end.
 	const start = "describe_devices > /root/devices; date +%s > /root/since; start_daemons"
 	if _, err := h.shWith(ctx, daemonFunctions, start); err != nil {
 		return err
@@ -27,24 +28,31 @@ done`
 	}
 
 	const restart = `berth stop net1 net2 --wait --timeout 120s; berth start net1 net2 --wait --timeout 120s`
+
+	// ping pings each container except box's, whose PID is the argument. That leaves net1 and net2.
 	const ping = printAddress + `for pid in $(/usr/libexec/berth/ctr -a /var/lib/berth/containerd/containerd.sock -n berth task ls | awk 'NR > 1 {print $2}'); do
 	[ $pid = %s ] || ping -c 1 -W 10 $(address $pid) | grep -o '1 received'
 done`
-	for started := 2; started <= 50; started += 2 {
-		if started%10 == 0 {
+
+	// Each round starts two containers. The first round uses the ones that were just created.
+	const rounds = 25
+	for round := 1; round <= rounds; round++ {
+		if round%5 == 0 {
+			// Disturb the other daemons during the restart, and check that they've claimed none of berth's devices.
 			if _, err := h.shWith(ctx, daemonFunctions, "disturb & "+restart+"; wait $!"); err != nil {
 				return err
 			}
 			if err := h.expectSilence(ctx, daemonFunctions, "claimed_devices"); err != nil {
 				return err
 			}
-		} else if started > 2 {
+		} else if round > 1 {
 			if _, err := h.sh(ctx, restart); err != nil {
 				return err
 			}
 		}
+
 		if err := h.expect(ctx, "1 received\n1 received", ping, h.pid); err != nil {
-			return fmt.Errorf("after starting %d containers: %w", started, err)
+			return fmt.Errorf("after starting %d containers: %w", 2*round, err)
 		}
 	}
 
@@ -52,7 +60,8 @@ done`
 		return err
 	}
 
-	// The repair loop could have hidden the damage. Volumes are released shortly after their instances are gone.
+	// berthd repairs a damaged network by itself, which could have hidden a problem, so check that it logged no repair.
+	// Then wait for the devices to be as before. Volumes are released only shortly after their instances are gone.
 	const check = `journalctl -u berthd --since @$(cat /root/since) | grep 'restored missing' || true
 for _ in {1..60}; do describe_devices | cmp -s /root/devices - && break; sleep 1; done
 describe_devices | diff /root/devices -
@@ -60,7 +69,8 @@ stop_daemons 2>/dev/null`
 	return h.expectSilence(ctx, daemonFunctions, check)
 }
 
-// repairMAC changes the address of the host's end of box's veth pair while berthd is stopped.
+// repairMAC changes the MAC address of the host's end of box's veth pair while berthd is stopped. It checks that this
+// cuts off the container, and that starting berthd makes it reachable again.
 func repairMAC(ctx context.Context, h *hostTest) error {
 	const script = printAddress + `address=$(address %[1]s)
 index=$(nsenter -t %[1]s --net ip -o link show eth0 | sed 's/.*@if\([0-9]*\):.*/\1/')

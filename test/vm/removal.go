@@ -11,7 +11,8 @@ func (h *hostTest) takeSnapshot(ctx context.Context) error {
 	return err
 }
 
-// removeAndReinstall returns a step that removes the package while runs are active, and then installs it again.
+// removeAndReinstall returns a step that removes the package while runs are active, and then installs it again. remove
+// and install are the shell commands for that.
 func removeAndReinstall(remove, install string) func(context.Context, *hostTest) error {
 	return func(ctx context.Context, h *hostTest) error {
 		before, err := h.instanceField(ctx, "box", "run")
@@ -19,7 +20,8 @@ func removeAndReinstall(remove, install string) func(context.Context, *hostTest)
 			return err
 		}
 
-		// The job exits with 0 once it has saved its work, which must not count as a success. Nothing syncs box's files.
+		// Start a job that saves its work on SIGTERM and then exits with 0, which must not count as a success. Also
+		// write two files in box without syncing them. The removal must not lose those.
 		const work = `berth run -d saver --template hog --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB --stop-grace 5m -- \
 	/bin/sh -c "trap 'echo saving; sleep 15; echo saved; exit 0' TERM; echo working; while :; do sleep 1; done"
 timeout 120 bash -c "until berth logs saver | grep -q working; do sleep 0.5; done"
@@ -28,6 +30,7 @@ berth exec box -- sh -c 'echo volume > /data/kept; echo root > /etc/kept'`
 			return err
 		}
 
+		// The removal must leave the host as it was before the installation.
 		if _, err := h.sh(ctx, "%s", remove); err != nil {
 			return err
 		}
@@ -35,6 +38,7 @@ berth exec box -- sh -c 'echo volume > /data/kept; echo root > /etc/kept'`
 			return err
 		}
 
+		// A new installation must bring back the files, the job's log and its outcome.
 		if _, err := h.sh(ctx, "%s", install); err != nil {
 			return err
 		}

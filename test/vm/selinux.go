@@ -52,14 +52,16 @@ func installRPM(ctx context.Context, h *hostTest) error {
 	return h.eventually(ctx, minute, "ok", "curl -fsS 127.0.0.1:7180/readyz && echo ok")
 }
 
-// checkDenials ignores nnp_transition. NoNewPrivileges in berthd's unit makes nft and mkfs run in berthd's domain instead
-// of their own, and the kernel logs that as a denial.
+// checkDenials checks that SELinux has logged no denial for berth's programs. It ignores nnp_transition, which is
+// expected: NoNewPrivileges in berthd's unit makes nft and mkfs run in berthd's domain instead of their own.
 func checkDenials(ctx context.Context, h *hostTest) error {
 	const denials = `journalctl --output cat --grep 'avc: +denied' |
 grep -E 'berth|containerd|runc|initrc_t' | grep -v nnp_transition || true`
 	return h.expectSilence(ctx, "", denials)
 }
 
+// mislabel gives berth's programs the wrong SELinux label, which makes containerd run in the wrong domain (init_t). It
+// checks that the doctor suggests a fix, and that the fix works.
 func mislabel(ctx context.Context, h *hostTest) error {
 	const (
 		damage      = "chcon --recursive --type lib_t /usr/libexec/berth; systemctl restart berth-containerd"

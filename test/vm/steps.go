@@ -53,7 +53,8 @@ var steps = []step[*hostTest]{
 	{"the guard is active and protected, and enforces deadlines while berthd is stopped", checkGuard},
 	{"the container continues during an upgrade, and the new berthd adopts the container", upgrade},
 	{"Docker and berth run beside each other, and a restart of Docker disturbs no container of berth", besideDocker},
-	{"a reboot waits for --stop-grace, up to the operator's limit, and afterwards the instances run again", afterReboot((*hostTest).rebootSlowly)},
+	{"a reboot waits for --stop-grace, up to the operator's limit, and afterwards the instances run again",
+		afterReboot((*hostTest).rebootSlowly)},
 	{"an instance runs on a GPU of the stub of NVIDIA's driver", useStubDriver},
 	{"a repair resets the other GPU, and stops and starts the services that hold it, but only with permission", resetGPU},
 	{"a repair reboots the node, and afterwards the instances run again", afterReboot((*hostTest).rebootForRepair)},
@@ -89,7 +90,8 @@ func install(ctx context.Context, h *hostTest) error {
 }
 
 func verifyUnits(ctx context.Context, h *hostTest) error {
-	out, err := h.sh(ctx, "systemd-analyze verify --man=no berthd.service berthd.socket berth-containerd.service berth-guard.service 2>&1 | grep -i berth || true")
+	const units = "berthd.service berthd.socket berth-containerd.service berth-guard.service"
+	out, err := h.sh(ctx, "systemd-analyze verify --man=no %s 2>&1 | grep -i berth || true", units)
 	if err == nil && out != "" {
 		err = errors.New(out)
 	}
@@ -102,8 +104,8 @@ func checkEventsInJournal(ctx context.Context, h *hostTest) error {
 	return h.expect(ctx, "created 1 time", "echo created $("+search+" | grep -c type=instance.created) time")
 }
 
-// doctor checks that "berth admin doctor" exits with 0. The exit code is 0 despite warnings, and the
-// versions on this host cause some warnings.
+// doctor checks that "berth admin doctor" exits with 0. It does so even with warnings, which the versions on this host
+// are expected to cause.
 func doctor(ctx context.Context, h *hostTest) error {
 	return h.expect(ctx, "berthd", "berth admin doctor")
 }
@@ -117,6 +119,7 @@ systemctl daemon-reload
 systemctl restart berthd
 sync`
 
+// startBox sets up simulated GPUs, the demo image and two templates, and starts the instance box.
 func startBox(ctx context.Context, h *hostTest) error {
 	archive, err := demoImage(ctx, h.dir)
 	if err != nil {
@@ -125,7 +128,8 @@ func startBox(ctx context.Context, h *hostTest) error {
 	if err := h.upload(ctx, archive, "/root/demo.tar"); err != nil {
 		return err
 	}
-	for _, script := range []string{
+
+	scripts := []string{
 		simulateGPUs,
 		"timeout 60 bash -c 'until berth image import /root/demo.tar; do sleep 0.5; done'",
 		`cat > /root/demo.json <<E
@@ -137,11 +141,13 @@ E
 berth template create -f /root/demo.json
 berth template create -f /root/hog.json`,
 		"berth up box --template demo --gpus 1 --gpu-type a100 --cpus 1 --memory 256MiB --storage 64MiB --timeout 60s",
-	} {
+	}
+	for _, script := range scripts {
 		if _, err := h.sh(ctx, "%s", script); err != nil {
 			return err
 		}
 	}
+
 	h.pid, err = h.containerPID(ctx, "box")
 	return err
 }
@@ -162,7 +168,8 @@ func checkLimits(ctx context.Context, h *hostTest) error {
 	return h.expect(ctx, "berth", "sed 's/^0:://' /proc/%s/cgroup", h.pid)
 }
 
-// checkProfile checks what berthd needs CAP_MAC_ADMIN for, and that sudo works in the container.
+// checkProfile checks that the container has berth's AppArmor profile, which berthd needs CAP_MAC_ADMIN to load. It
+// also checks that the container hasn't inherited NoNewPrivileges from berthd's unit, which would break sudo.
 func checkProfile(ctx context.Context, h *hostTest) error {
 	if err := h.expect(ctx, "berth-container", "cat /proc/%s/attr/current", h.pid); err != nil {
 		return err
@@ -170,7 +177,8 @@ func checkProfile(ctx context.Context, h *hostTest) error {
 	return h.expect(ctx, "0", "awk '/NoNewPrivs/ {print $2}' /proc/%s/status", h.pid)
 }
 
-// unloadProfile unloads berth's profile as an operator does who cleans up after deleting another one.
+// unloadProfile checks that berth recovers when aa-remove-unknown unloads its AppArmor profile. Operators run that
+// command to clean up after deleting other profiles.
 func unloadProfile(ctx context.Context, h *hostTest) error {
 	const script = `aa-remove-unknown
 berth exec box -- cat /proc/self/attr/current
@@ -201,6 +209,7 @@ sh -c 'echo $$ > '$cg'/cgroup.procs; cat '$own'; cat '$other 2>&1 || true`
 	if err != nil {
 		return err
 	}
+
 	for _, want := range []string{"No such device or address", "Operation not permitted"} {
 		if !strings.Contains(out, want) {
 			return fmt.Errorf("the output of opening the GPUs is %q, without %q", out, want)
@@ -227,6 +236,8 @@ func outOfMemory(ctx context.Context, h *hostTest) error {
 	return err
 }
 
+// repairVolume marks a stopped instance's filesystem as having errors (state 2), and checks that the next start repairs
+// it.
 func repairVolume(ctx context.Context, h *hostTest) error {
 	const script = `berth up hurt --template demo --cpus 0.5 --memory 64MiB --storage 64MiB --storage-policy delete --timeout 60s
 image=$(ls /var/lib/berth/volumes/images/*.img | tail -n 1) # ids sort by time
@@ -239,6 +250,7 @@ journalctl -u berthd | grep -o 'repaired volume'`
 	return h.expect(ctx, "repaired volume", script)
 }
 
+// watchdog freezes berthd with SIGSTOP, and checks that systemd restarts it without disturbing the container.
 func watchdog(ctx context.Context, h *hostTest) error {
 	const hang = `printf '[Service]\nWatchdogSec=6s\n' > /etc/systemd/system/berthd.service.d/watchdog.conf
 systemctl daemon-reload
@@ -256,6 +268,8 @@ sync`
 	return h.checkSameContainer(ctx)
 }
 
+// activation checks that the container survives a stop of berthd, and that the next command starts berthd through its
+// systemd socket.
 func activation(ctx context.Context, h *hostTest) error {
 	const stopped = `systemctl stop berthd.service; systemctl is-active berthd.service || true; kill -0 %s && echo alive`
 	if err := h.expect(ctx, "inactive\nalive", stopped, h.pid); err != nil {
@@ -270,12 +284,15 @@ func activation(ctx context.Context, h *hostTest) error {
 	return h.checkSameContainer(ctx)
 }
 
-// checkGuard checks that the guard enforces a deadline 8 s ahead although the guard is
-// restarted before the deadline.
+// checkGuard checks berth-guard, the process that stops runs at their deadline even if berthd is down.
 func checkGuard(ctx context.Context, h *hostTest) error {
-	if err := h.expect(ctx, `"locked":true,"oom":true,"cgroup":"/berth-guard.service"}`, "%s", askGuard+`ask '{"op":"status"}'`); err != nil {
+	const protected = `"locked":true,"oom":true,"cgroup":"/berth-guard.service"}`
+	if err := h.expect(ctx, protected, "%s", askGuard+`ask '{"op":"status"}'`); err != nil {
 		return err
 	}
+
+	// With berthd stopped, give a process that ignores SIGTERM a deadline in 8 seconds. The guard must kill it, even
+	// though the guard is restarted in the meantime.
 	const alone = askGuard + `systemctl stop berthd.socket berthd.service
 mkdir /sys/fs/cgroup/due
 sh -c 'echo $$ > /sys/fs/cgroup/due/cgroup.procs; trap "" TERM; while :; do sleep 1; done' >/dev/null 2>&1 &
@@ -292,8 +309,8 @@ systemctl start berthd.socket berthd.service`
 	return h.checkSameContainer(ctx)
 }
 
-// askGuard is a shell function that sends one line to the guard with curl and prints the
-// answer.
+// askGuard defines a shell function that sends one line to the guard and prints the answer. It ignores curl's timeout
+// (exit code 28), which is how each request ends.
 const askGuard = `ask() { printf '%s\n' "$1" | curl -sN -m 2 --unix-socket /run/berth/guard/guard.sock telnet://guard || [ $? = 28 ]; }
 `
 
@@ -309,6 +326,8 @@ dpkg-deb -Zgzip -z1 --build "$2/next" "$2/next.deb"`
 	if err := h.upload(ctx, filepath.Join(h.dir, "next.deb"), "/root/next.deb"); err != nil {
 		return err
 	}
+
+	// The upgrade must restart berthd, containerd and the guard, so none of the old PIDs may remain.
 	const next = `pids() { systemctl show -p MainPID --value berthd berth-containerd berth-guard | grep . ; }
 old=$(pids)
 DEBIAN_FRONTEND=noninteractive apt-get install -y /root/next.deb
@@ -327,9 +346,13 @@ func afterReboot(reboot func(*hostTest, context.Context) error) func(context.Con
 		if err != nil {
 			return err
 		}
-		if _, err := h.sh(ctx, "berth exec box -- sh -c 'echo %[1]s > /data/file; echo %[1]s > /etc/file; sync'", before); err != nil {
+
+		// Write the current run's ID to the volume and to the root filesystem.
+		const write = "berth exec box -- sh -c 'echo %[1]s > /data/file; echo %[1]s > /etc/file; sync'"
+		if _, err := h.sh(ctx, write, before); err != nil {
 			return err
 		}
+
 		if err := reboot(h, ctx); err != nil {
 			return err
 		}
@@ -358,19 +381,24 @@ func powerCut(ctx context.Context, h *hostTest) error {
 	if err != nil {
 		return err
 	}
+
+	// Create the templates t1, t2 and so on, until a request fails.
 	writing, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for n := 1; writing.Err() == nil; n++ {
-			script := fmt.Sprintf(`printf '{"name": "t%d", "image": "demo:latest"}' > /root/t.json; berth template create -f /root/t.json >/dev/null`, n)
-			if _, err := h.sh(writing, "%s", script); err != nil {
+			const create = `printf '{"name": "t%d", "image": "demo:latest"}' > /root/t.json
+berth template create -f /root/t.json >/dev/null`
+			if _, err := h.sh(writing, create, n); err != nil {
 				return
 			}
 			h.acked = n
 		}
 	}()
+
+	// Cut the power after a few seconds. powerOff clears the connection, so it has to wait for the writer to finish.
 	select {
 	case <-time.After(8 * time.Second):
 	case <-done:
@@ -383,6 +411,8 @@ func powerCut(ctx context.Context, h *hostTest) error {
 	if h.acked == 0 {
 		return errors.New("no write was acknowledged before the cut")
 	}
+
+	// Every acknowledged template must exist after the next boot.
 	if err := h.boot(ctx); err != nil {
 		return err
 	}
@@ -406,6 +436,8 @@ func purge(ctx context.Context, h *hostTest) error {
 	if _, err := h.sh(ctx, "DEBIAN_FRONTEND=noninteractive apt-get purge -y berth"); err != nil {
 		return err
 	}
+
+	// The script prints whatever is left of berth.
 	const left = `ls -d /var/lib/berth /etc/berth/berthd.toml /run/berth 2>/dev/null || true
 grep -h berth /proc/mounts || true
 pgrep -af '[c]ontainerd.*berth' || true
@@ -420,19 +452,23 @@ nft list tables | grep berth || true; iptables -S | grep BERTH || true`
 	return err
 }
 
+// ownContainerd checks that berth's own containerd is running, survives a restart of berthd, and is listed by
+// "berthd version".
 func ownContainerd(ctx context.Context, h *hostTest) error {
 	if err := h.expect(ctx, "active", "systemctl is-active berth-containerd"); err != nil {
 		return err
 	}
-	if err := h.expect(ctx, "same", `before=$(systemctl show -p MainPID --value berth-containerd); systemctl restart berthd
-[ $before = $(systemctl show -p MainPID --value berth-containerd) ] && echo same`); err != nil {
+
+	const restart = `before=$(systemctl show -p MainPID --value berth-containerd); systemctl restart berthd
+[ $before = $(systemctl show -p MainPID --value berth-containerd) ] && echo same`
+	if err := h.expect(ctx, "same", restart); err != nil {
 		return err
 	}
 	return h.expect(ctx, "containerd 2.", "berthd version | tr '\\n' ' '")
 }
 
-// besideDocker starts Docker, which sets the policy of the FORWARD chain to DROP. Containers of both
-// must answer on their published ports and reach the network, also after a restart of Docker.
+// besideDocker starts Docker, which sets the policy of the FORWARD chain to DROP. A Docker container and a berth
+// container must both answer on their published ports and reach the network, even after Docker restarts.
 func besideDocker(ctx context.Context, h *hostTest) error {
 	const start = `systemctl start docker
 mkdir -p /root/image && tar -C /root/image -xf /root/demo.tar
@@ -450,9 +486,10 @@ berth up page --template page --gpus 0 --cpus 0.5 --memory 64MiB --storage 64MiB
 	if err != nil {
 		return err
 	}
-	// 10.0.2.3 is the name server of the emulated network.
-	// The ping of most distributions uses no raw socket. The container's busybox has another ping, so
-	// the host's ping runs with the container's users and network.
+
+	// Fetch both pages, and ping qemu's name server (10.0.2.3) from both containers. For berth's container, run the
+	// host's ping in the container's namespaces. Like the ping of most distributions, and unlike the one in the
+	// container's busybox, it needs no raw socket.
 	const both = `timeout 60 bash -c 'until [ "$(curl -s -m 5 127.0.0.1:8081)" = docker ]; do sleep 0.5; done'
 curl -s $(berth get page --show-secrets -o json | sed -n 's/^ *"url": "\(.*\)".*/\1/p')
 docker exec web ping -c 1 -W 5 10.0.2.3 | grep -c ' 0%% packet loss'
@@ -462,13 +499,16 @@ kill -0 %[1]s && echo alive`
 	if err := h.expect(ctx, want, both, pid); err != nil {
 		return err
 	}
+
 	if _, err := h.sh(ctx, "systemctl restart docker"); err != nil {
 		return err
 	}
 	if err := h.expect(ctx, want, both, pid); err != nil {
-		state, _ := h.sh(ctx, "docker ps --all; journalctl --no-pager -n 30 -u docker; iptables -S FORWARD") // an error leaves the text empty
+		// The diagnostics are best effort.
+		state, _ := h.sh(ctx, "docker ps --all; journalctl --no-pager -n 30 -u docker; iptables -S FORWARD")
 		return fmt.Errorf("after a restart of Docker: %w\n%s", err, state)
 	}
+
 	if _, err := h.sh(ctx, "berth rm page --yes --wait --timeout 60s; docker rm -f web"); err != nil {
 		return err
 	}

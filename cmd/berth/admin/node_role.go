@@ -49,10 +49,11 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			// The request can fail for three reasons, and the status of the node we're connected to tells them apart.
 			status, statusErr := cl.Status(ctx)
 			if statusErr != nil {
-				continue
+				continue // berthd may be restarting in its new role
 			}
 
-			// We're connected to the node that was just demoted, so the change is complete.
+			// We're connected to the node that was just demoted, so the change is complete. status.Server is the ID of
+			// the node that responded.
 			if status.Server == n.ID && status.Role == model.NodeWorker {
 				n.Role = model.NodeWorker
 				n.NextRole = ""

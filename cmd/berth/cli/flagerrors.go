@@ -71,7 +71,9 @@ func isParseError(err error) bool {
 		return true
 	}
 
-	prefixes := []string{"time: ", "must be a duration like", "must be an integer", "must be a number", "must be true or false"}
+	prefixes := []string{
+		"time: ", "must be a duration like", "must be an integer", "must be a number", "must be true or false",
+	}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(err.Error(), prefix) })
 }
 

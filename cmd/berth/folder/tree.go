@@ -17,8 +17,8 @@ import (
 // Tree describes the selected files as a container will see them, for the setup cache. That cache reuses the result of
 // a project's setup command as long as the files that the command depends on haven't changed.
 //
-// The tree maps each file's name to a function that returns the file's version. A file is read only when its version is
-// needed, and at most once.
+// The tree maps each file's name to a function that returns the file's version, a string that identifies its content.
+// A file is read only when its version is needed, and at most once.
 func (s *Selection) Tree() setupcache.Tree {
 	tree := setupcache.Tree{}
 	for _, e := range s.Entries {
@@ -27,6 +27,8 @@ func (s *Selection) Tree() setupcache.Tree {
 			tree[e.Name] = sync.OnceValue(e.versionInContainer)
 		case fs.ModeSymlink:
 			target, _ := os.Readlink(e.File) // on error, the empty target matches no cached setup
+
+			// If the upload rewrites the link's target, the container sees the rewritten one.
 			archivePath := path.Join(s.Sources[0].Name, e.Name)
 			target = filepath.ToSlash(cmp.Or(s.targets[archivePath], target))
 			tree[e.Name] = func() string { return setupcache.LinkVersion(target) }
@@ -42,7 +44,7 @@ const maxReadBytes = 32 << 20
 // returns nil if the file can't be read, which the upload will report.
 func (s *Selection) Readers() map[string]func() []byte {
 	readers := map[string]func() []byte{}
-	byFile := map[string]func() []byte{}
+	byFile := map[string]func() []byte{} // the same functions, keyed by the file's path on this machine
 	for _, e := range s.Entries {
 		if e.Info.Mode().IsRegular() {
 			readers[e.Name] = e.read

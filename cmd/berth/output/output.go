@@ -131,22 +131,25 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 
 	columns := view.Columns
 	if p.Format != "wide" {
-		isHidden := func(c Column[T]) bool {
-			if c.IsNotable != nil && !isStream {
-				return !slices.ContainsFunc(items, func(item T) bool { return c.IsNotable(&item) })
-			}
-			if c.Wide {
-				return true
-			}
-			if c.IsRare && !isStream {
-				hasValue := func(item T) bool { return c.Cell(&item) != "" }
-				return !slices.ContainsFunc(items, hasValue)
-			}
-			return false
-		}
+		isHidden := func(c Column[T]) bool { return !showsInNarrowTable(c, items, isStream) }
 		columns = slices.DeleteFunc(slices.Clone(columns), isHidden)
 	}
 	writeRows(t, columns, items)
+}
+
+// showsInNarrowTable reports whether a table of items has the column c without -o wide. isStream is as in printRows.
+func showsInNarrowTable[T any](c Column[T], items []T, isStream bool) bool {
+	switch {
+	case isStream: // later rows are unknown, so the choice can't depend on the rows
+		return !c.Wide
+	case c.IsNotable != nil:
+		return slices.ContainsFunc(items, func(item T) bool { return c.IsNotable(&item) })
+	case c.Wide:
+		return false
+	case c.IsRare:
+		return slices.ContainsFunc(items, func(item T) bool { return c.Cell(&item) != "" })
+	}
+	return true
 }
 
 // PrintObject writes one object. The table formats show the sections that detail returns, and the other formats work as

@@ -36,7 +36,7 @@ func NewProgress(env local.Env, w io.Writer) *Progress {
 // Show writes a line unless it equals the previous line.
 func (p *Progress) Show(line string) {
 	line = words.Sanitize(InLocalTime(line))
-	if line == p.last || p.isEarlyCount(line) {
+	if line == p.last || p.isThrottled(line) {
 		return
 	}
 
@@ -54,14 +54,16 @@ func (p *Progress) Show(line string) {
 	fmt.Fprint(p.w, clearLine+line)
 }
 
-// countInterval is how often a log shows a byte count that keeps growing.
+// countInterval is how often a status is printed again if only its byte count has changed. It doesn't apply to a
+// terminal, where the line is rewritten in place.
 const countInterval = 15 * time.Second
 
 // byteCount matches the count in a status such as "saving image (1.2 GiB written)".
 var byteCount = regexp.MustCompile(`[\d.]+ \w*B written`)
 
-// isEarlyCount reports whether line would add nothing to a log but a new byte count, too soon after the last one.
-func (p *Progress) isEarlyCount(line string) bool {
+// isThrottled reports whether to skip line because it differs from the last line only in its byte count, and
+// countInterval hasn't passed yet.
+func (p *Progress) isThrottled(line string) bool {
 	sameStatus := byteCount.ReplaceAllString(line, "") == byteCount.ReplaceAllString(p.last, "")
 	return !p.IsLive && sameStatus && p.now().Sub(p.printedAt) < countInterval
 }

@@ -54,16 +54,22 @@ func (p *project) externalImports(script string) []string {
 		for _, module := range parseImports(p.read(file)) {
 			name := strings.TrimLeft(module, ".")
 			if dots := len(module) - len(name); dots > 0 {
-				// One dot is the file's own directory, and each further dot goes up a level.
+				// This is a relative import. One dot is the file's own directory, and each further dot goes up a
+				// level.
 				dir := path.Join(file, strings.Repeat("../", dots))
 				queue = append(queue, p.moduleFiles(dir, name)...)
 				continue
 			}
 
+			// Follow the imports of the project's own modules too.
 			top, _, _ := strings.Cut(name, ".")
 			if root := slices.IndexFunc(roots, func(dir string) bool { return p.hasModule(dir, top) }); root >= 0 {
 				queue = append(queue, p.moduleFiles(roots[root], name)...)
-			} else if !strings.HasPrefix(top, "_") && !slices.Contains(standardModules, top) {
+				continue
+			}
+
+			comesWithPython := strings.HasPrefix(top, "_") || slices.Contains(standardModules, top)
+			if !comesWithPython {
 				external[top] = true
 			}
 		}

@@ -57,7 +57,7 @@ func readProject(dir fs.FS) (*project, error) {
 		return nil, fmt.Errorf("read pyproject.toml: %w", err)
 	}
 
-	// Any other YAML file that doesn't parse may be meant for another program.
+	// Report a syntax error only in a file with conda's usual name. Other YAML files may be meant for other programs.
 	if name := p.find(usualCondaFiles...); name != "" {
 		if _, err := condaDependencies(p.read(name)); err != nil {
 			return nil, fmt.Errorf("read %s: %w", name, err)
@@ -119,8 +119,8 @@ func (p *project) chooseCondaFile() string {
 	return ""
 }
 
-// isCondaFile reports whether a file is YAML with a list of package names under "dependencies". The list in a Helm
-// chart doesn't count, because it has only mappings.
+// isCondaFile reports whether a file is YAML with a list under "dependencies" that includes a package name or a "pip"
+// section. That rules out a Helm chart, whose list has only other mappings.
 func (p *project) isCondaFile(name string) bool {
 	if extension := path.Ext(name); extension != ".yml" && extension != ".yaml" {
 		return false
@@ -147,8 +147,8 @@ func (p *project) declaresPipDependencies() bool {
 	return p.requirements != "" || p.metadataWithDependencies() != ""
 }
 
-// metadataWithDependencies returns the name of the file that describes the project as a package, or "" if the package
-// has no dependencies.
+// metadataWithDependencies returns the name of the file that describes the project as a package: pyproject.toml or
+// setup.py. It returns "" if the project isn't a package, or declares no dependencies.
 func (p *project) metadataWithDependencies() string {
 	if p.Project != nil && (len(p.Project.Dependencies) > 0 || slices.Contains(p.Project.Dynamic, "dependencies")) {
 		return "pyproject.toml"

@@ -23,8 +23,8 @@ const GPUs = 1
 
 // File is a generated berth.yaml, and what its user should know about it.
 //
-// The project may be an untrusted clone, and nobody reviews the file before it's approved. So the only text that comes
-// from the project is version numbers, and file names that match plainPath.
+// The project may be an untrusted clone, and berth init lets the file run without the user's review. So the only text
+// that comes from the project is version numbers, and file names that match plainPath.
 type File struct {
 	Tool   string // the package manager, or empty if the project declares no dependencies
 	Image  string
@@ -67,10 +67,13 @@ func Detect(dir fs.FS, image string) (*File, error) {
 		f.Task = strings.TrimSuffix(path.Base(f.script), ".py")
 	}
 
-	if t.name != pipName || p.declaresPipDependencies() {
+	// chooseTool falls back to pip even for a project that lists no dependencies.
+	declaresDependencies := t.name != pipName || p.declaresPipDependencies()
+	if declaresDependencies {
 		f.Tool = t.name
 	} else {
-		// Don't install what's missing. A module's name isn't its package's name, and may belong to a stranger on PyPI.
+		// Report the imported modules, but don't install them. A module's name isn't always its package's name, so
+		// the package of that name on PyPI may be a stranger's.
 		f.Missing = p.externalImports(f.script)
 	}
 
@@ -85,7 +88,8 @@ func Detect(dir fs.FS, image string) (*File, error) {
 	return f, nil
 }
 
-// useImage replaces the tool's usual image.
+// useImage replaces the tool's usual image. If the new one is a PyTorch image, the modules that it comes with no
+// longer count as missing.
 func (f *File) useImage(image string) {
 	f.Image = image
 

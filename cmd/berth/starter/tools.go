@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// This file writes the setup for each package manager. A setup's commands run once, in a job without a GPU, and their
+// result is saved as an image. An incremental setup is later updated by running the commands again on that image.
+
 // tool is a package manager.
 type tool struct {
 	name  string
@@ -44,7 +47,7 @@ func chooseTool(p *project) tool {
 		}
 	}
 
-	last := len(tools) - 1
+	last := len(tools) - 1 // the fallback, which has no isUsedBy
 	for _, t := range tools[:last] {
 		if t.isUsedBy(p) {
 			return t
@@ -122,13 +125,15 @@ func usesUV(p *project) bool {
 	return !p.isInstallable() && p.requirements == ""
 }
 
-// Unlike pip, uv compiles no bytecode by default. Every job would then do that again for each module that it imports.
+// compileBytecode is the flag that makes uv compile bytecode, as pip does by default. Without it, every job would have
+// to compile each module that it imports.
 const compileBytecode = "--compile-bytecode"
 
 func uvSetup(p *project, _ string) Setup {
 	commands := []string{"pip install uv jupyterlab"}
 
-	// If the project fails to build, the next try keeps what the commands before it have installed.
+	// Install the dependencies with a separate command. If the project itself then fails to build, the next try
+	// doesn't have to install them again.
 	if p.isInstallable() {
 		commands = append(commands, "uv sync --no-install-project")
 	}
@@ -176,22 +181,22 @@ func (p *project) hasPackage() bool {
 // modernPythonImage matches the official Python images that uv supports, which start at 3.8.
 var modernPythonImage = regexp.MustCompile(`^python:3\.([89]|\d\d)\b`)
 
-// pipSetup installs a pip project with uv if it can, because pip never removes a package. uv needs an environment of
-// its own for that, and would fill it with second copies of the image's packages. So an image that may come with
-// PyTorch gets pip.
+// pipSetup returns the setup for a project that uses pip. It prefers to install with uv, which can remove the packages
+// that the project no longer lists, and so allows an incremental setup. But uv needs its own virtual environment, and
+// would install second copies of the image's packages there. So any image that may come with PyTorch gets plain pip.
 func pipSetup(p *project, image string) Setup {
 	if !p.declaresPipDependencies() || !modernPythonImage.MatchString(image) {
 		return plainPipSetup(p)
 	}
 
-	// The index strategy is pip's. uv's own takes each package from the first index that has it, which often fails
-	// with PyTorch's index and its old copies of common packages.
+	// Make uv search all indexes, as pip does. By default, it takes each package from the first index that has it,
+	// which often fails because PyTorch's index has old copies of common packages.
 	install := "uv pip install --exact --upgrade --index-strategy unsafe-best-match " + compileBytecode
 	if p.requirements != "" {
 		install += " -r " + p.requirements
 	}
 
-	// If the project fails to build, the next try keeps its dependencies. So they're installed separately.
+	// As in uvSetup, install the project's dependencies before the project itself.
 	editable := p.installEditable(p.requirements, "uv pip")
 	if metadata := p.metadataWithDependencies(); metadata != "" && editable != nil {
 		install += " -r " + metadata

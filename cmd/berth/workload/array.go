@@ -157,7 +157,8 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 func arrayReasonText(i *model.Instance) string {
 	counts := i.JobArray.Counts.String()
 	if preempted := i.JobArray.Preempted; preempted > 0 {
-		counts += fmt.Sprintf(" (%d preempted)", preempted) // they're among the pending tasks, which come last
+		// Preempted tasks count as pending, and counts ends with the number of pending tasks.
+		counts += fmt.Sprintf(" (%d preempted)", preempted)
 	}
 
 	switch i.Reason {
@@ -183,7 +184,7 @@ func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}
 
-	indexes, parallel, _ := strings.Cut(a.Indexes, "%")
+	indexes, parallel, _ := strings.Cut(a.Indexes, "%") // such as 0-99%10
 	tasks := fmt.Sprintf("%d (to list them: berth ps -a --array %s)", a.Counts.Total, i.Name)
 	sweep := output.Map(a.Sweep, func(p model.SweepParameter) []string {
 		return []string{p.Name, strings.Join(p.Values, ",")}

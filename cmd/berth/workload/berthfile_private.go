@@ -8,8 +8,9 @@ import (
 	"berth/model/redact"
 )
 
-// commandsGetPrivateData reports whether the commands in berth.yaml get anything private, other than the project's own
-// files. It may come from the file, the command line, an existing instance or the template t.
+// commandsGetPrivateData reports whether the commands in berth.yaml would have access to private data other than the
+// project's own files, such as secrets, shares or another job's results. That access may be granted by berth.yaml
+// itself, the command line, an existing instance or the template t.
 func (n *createFlags) commandsGetPrivateData(t *model.Template) bool {
 	// With --recreate, the request has the old instance's volume, where people keep their work and their logins.
 	reusesVolume := n.request.Volume != ""
@@ -34,8 +35,9 @@ func (f *berthFile) requestsPrivateData() bool {
 	})
 }
 
-// flagsPassSecretValues reports whether the command line sets a variable whose name looks like a secret's, or a
-// template variable whose value comes from this machine, which is the only way to set a secret one.
+// flagsPassSecretValues reports whether the command line may pass a secret's value. That's the case if --env sets a
+// variable whose name looks like a secret's. It's also the case if --var takes a template variable's value from this
+// machine, because that's how secret template variables are set.
 func (n *createFlags) flagsPassSecretValues() bool {
 	return slices.ContainsFunc(n.env.variables, redact.IsSecretVariable) || anyLacksValue(n.variables)
 }

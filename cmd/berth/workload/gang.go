@@ -73,12 +73,12 @@ func gangSections(n *cli.NameResolver, gang *model.Instance) []output.Section {
 		return sections // show what we have without the run's details
 	}
 
-	spec := []output.Section{
+	runDetails := []output.Section{
 		{Label: "Image", Text: run.Spec.Image},
 		{Label: "Command", IsVerbatim: true, Text: commandText(&run.Spec)},
 		{Label: "Max duration", Text: maxDurationText(run)},
 	}
-	return slices.Concat(sections, spec, jobSections(gang, run), failureSections(n, run, gang.Name))
+	return slices.Concat(sections, runDetails, jobSections(gang, run), failureSections(n, run, gang.Name))
 }
 
 // networkSections describes a gang's network. network may be nil.

@@ -165,8 +165,8 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 	return nil
 }
 
-// startOverSections says if the latest attempt that ran has started the job's training over. For an array, it
-// says in how many tasks that has happened.
+// startOverSections warns if a restarted job began its training from scratch instead of resuming from a checkpoint.
+// For an array, it says in how many tasks that has happened.
 func (r *instanceReport) startOverSections(n *cli.NameResolver) []output.Section {
 	warning := r.startOverText()
 	if array := r.JobArray; array != nil && array.StartedOver > 0 {
@@ -183,8 +183,9 @@ func (r *instanceReport) startOverSections(n *cli.NameResolver) []output.Section
 	}
 }
 
-// startOverText describes how the latest attempt that ran has started over, or returns "" if it hasn't.
+// startOverText describes the progress that the latest attempt lost by starting over, or returns "" if it lost none.
 func (r *instanceReport) startOverText() string {
+	// Find the latest attempt, not counting one that hasn't run yet.
 	latest := 0
 	for i := range r.Runs {
 		if run := &r.Runs[i]; !run.Times.Running.IsZero() {

@@ -30,7 +30,7 @@ The new file counts as approved, so running it uploads this directory without as
 	image := c.Flags().String("image", "", "base image, which must have pip or conda (default: depends on the project)")
 	printOnly := c.Flags().Bool("print", false, "print the file instead of creating it")
 	c.RunE = func(*cobra.Command, []string) error {
-		// A root keeps a cloned repository's symlinks from leading to the user's other files.
+		// Read through an os.Root, so that a cloned repository's symlinks can't lead to the user's other files.
 		root, err := os.OpenRoot(a.Env.Path("."))
 		if err != nil {
 			return err
@@ -80,8 +80,9 @@ func createBerthFile(a *cli.App, file *starter.File) error {
 	return nil
 }
 
-// approveStarter records the user's approval of a generated file, which holds berth's own commands. The project can't
-// make it ask for more than its directory and a GPU. A template's secrets and shares still need approval.
+// approveStarter marks a generated berth.yaml as approved, so that the user isn't asked before it first runs. That's
+// safe because berth wrote its commands, and it only asks for the project's directory and a GPU, whatever the project
+// contains. A template's secrets and shares still need approval.
 func approveStarter(a *cli.App, generated *starter.File) error {
 	dir, err := folder.Find(a.Env, ".")
 	if err != nil {
@@ -99,6 +100,7 @@ func approveStarter(a *cli.App, generated *starter.File) error {
 		return err
 	}
 
+	// Approve each thing that the file requests: its commands, its directory and its GPU.
 	var approvals []string
 	add := func(kind string, names ...string) {
 		approvals = append(approvals, grant{kind, names}.entries()...)

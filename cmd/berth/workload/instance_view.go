@@ -23,7 +23,8 @@ import (
 // marked Wide. A list of current work hides the columns about finished runs, and a list of jobs hides the columns about
 // interactive instances.
 func (l *listFlags) detailColumns() []output.Column[model.Instance] {
-	isJobList := l.Array != "" || l.Kind == string(model.KindJob)
+	listsTasks := l.Array != ""
+	isJobList := listsTasks || l.Kind == string(model.KindJob)
 
 	// ofRun turns a function that formats a run into a cell function that formats an instance's latest run.
 	ofRun := func(show func(*model.RunSummary) string) func(*model.Instance) string {
@@ -67,7 +68,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	}
 
 	details := l.detailColumns()
-	if l.Array != "" {
+	if listsTasks := l.Array != ""; listsTasks {
 		details = append(details, output.Column[model.Instance]{Title: "VALUES", Cell: valuesText})
 		details = append(details, l.metrics.columns()...)
 	}
@@ -224,9 +225,9 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 		digest = i.PinnedImage.Digest
 	}
 
-	// A task's files follow its array's policy. Its own is always "delete", which would mislead.
+	// Hide a task's storage policy. It's always "delete", although it's the array's policy that applies to the files.
 	storagePolicy := i.StoragePolicy
-	if i.Array != "" {
+	if isArrayTask := i.Array != ""; isArrayTask {
 		storagePolicy = ""
 	}
 

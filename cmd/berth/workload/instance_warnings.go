@@ -114,8 +114,8 @@ func maxDurationText(r *model.Run) string {
 	return text
 }
 
-// arrayCUDAWarning says how many of an array's tasks couldn't use their GPUs, or returns "" if all could. Any other
-// instance has this warning in its message.
+// arrayCUDAWarning says how many of an array's tasks couldn't use their GPUs, or returns "" if all could. It also
+// returns "" for an instance that isn't an array, whose status message already includes such a warning.
 func arrayCUDAWarning(i *model.Instance) string {
 	if i.JobArray == nil || i.JobArray.CUDATooNew == 0 {
 		return ""

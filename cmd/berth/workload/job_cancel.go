@@ -22,8 +22,8 @@ import (
 type jobCanceler struct {
 	enabled bool
 
-	// jobs are the jobs to cancel. A setup job is never included, because others may be waiting for it. The server
-	// cancels it along with the last of them.
+	// jobs are the jobs to cancel. They never include the job that runs berth.yaml's setup, because other jobs may be
+	// waiting for its image. The server cancels the setup when the last job that waits for it is canceled.
 	jobs []*model.Instance
 }
 

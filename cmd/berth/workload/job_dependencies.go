@@ -84,7 +84,7 @@ func awaitedJobsText(i *model.Instance) string {
 
 	switch len(names) {
 	case 0:
-		if i.SetupJob != "" {
+		if waitsForSetup := i.SetupJob != ""; waitsForSetup {
 			return "setup"
 		}
 		return ""

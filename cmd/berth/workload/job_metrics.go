@@ -67,11 +67,11 @@ The file holds a single JSON object, or one object per line.`,
 	return command
 }
 
-// metricsNotes returns the lines to print about each job's metrics, keyed by its ID. They say why metrics are missing or
-// incomplete, and whether training started over. Advice is given only once.
+// metricsNotes returns the lines to print about each job's metrics, keyed by the job's ID. They say why metrics are
+// missing or incomplete, and whether a restart began the training from scratch instead of resuming it.
 func metricsNotes(reports []jobmetrics.Report) map[string][]string {
 	// The tasks of a sweep tend to have the same problem, so only the first of them gets a note.
-	unreported := map[string]int{}
+	unreported := map[string]int{} // how many tasks have each problem; a problem is removed once it has a note
 	for _, r := range reports {
 		unreported[r.Problem]++
 	}
@@ -94,6 +94,7 @@ func metricsNotes(reports []jobmetrics.Report) map[string][]string {
 		}
 	}
 
+	// Give the advice on resuming only once, after the last note that it applies to.
 	if lastStartedOver != "" {
 		notes[lastStartedOver] = append(notes[lastStartedOver], model.ResumeAdvice)
 	}
@@ -230,21 +231,21 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 	}
 }
 
-// narrowNames returns the metrics that a narrow table shows. Frameworks log their losses after much else, and
-// their evaluations last of all, so it picks evaluations first, then losses, and then the rest.
+// narrowNames returns the metrics that a table shows without -o wide. It prefers evaluation metrics, such as val_loss,
+// and then training losses. Simply taking the first names would miss both, because frameworks log them last.
 func narrowNames(names []string) []string {
-	var heldOut, losses, others []string
+	var evaluations, losses, others []string
 	for _, name := range names {
 		switch {
 		case jobmetrics.IsHeldOut([]byte(name)):
-			heldOut = append(heldOut, name)
-		case jobmetrics.IsKey([]byte(name)):
+			evaluations = append(evaluations, name)
+		case jobmetrics.IsHeadline([]byte(name)):
 			losses = append(losses, name)
 		default:
 			others = append(others, name)
 		}
 	}
-	return slices.Concat(heldOut, losses, others)[:min(len(names), narrowMetrics)]
+	return slices.Concat(evaluations, losses, others)[:min(len(names), narrowMetrics)]
 }
 
 // columns returns a column for each metric.

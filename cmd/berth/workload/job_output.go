@@ -115,7 +115,7 @@ func (o *jobOutput) startPolling(ctx context.Context) {
 		poller.Wait()
 	}
 
-	// The server reads all of the runs each time, so larger arrays are polled less often.
+	// The server reads all of the runs each time, so add a millisecond to the interval for each container.
 	containers := o.job.JobArray.Counts.Total * max(1, o.job.Size)
 	interval := min(time.Second+time.Duration(containers)*time.Millisecond, time.Minute)
 
@@ -152,6 +152,7 @@ func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 		o.firstAttempts = latestAttempts(array, runs)
 	}
 
+	// Have the next poll list only the runs that change after this one.
 	o.changed.After = strconv.FormatUint(array.ModifyIndex, 10)
 
 	runningContainers := array.JobArray.Counts.Running * max(1, array.Size)
@@ -310,7 +311,7 @@ func (o *jobOutput) close() {
 
 // warn prints a warning if err kept output from being shown. It doesn't interrupt the wait for the job.
 func (o *jobOutput) warn(ctx context.Context, what string, err error) {
-	// The server deletes a successful setup, so nothing is wrong if a quick one is already gone.
+	// The server deletes the job that runs berth.yaml's setup once it succeeds, so a quick one may already be gone.
 	finishedSetup := o.job.Description == setupDescription && model.CodeOf(err) == model.CodeNotFound
 	if err != nil && ctx.Err() == nil && !finishedSetup {
 		o.a.PrintNote("warning: can't stream %s: %s", what, cli.ErrorText(err))

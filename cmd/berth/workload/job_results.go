@@ -222,7 +222,8 @@ func fetchVolumeResults(
 	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
-// noteMissingResults tells the user which of the files on a job's volumes a download of its results lacks.
+// noteMissingResults tells the user about files that the job wrote but the download didn't include, either because
+// they're private or because they don't count as results. It modifies volumes.
 func noteMissingResults(a *cli.App, job string, volumes []model.Volume) {
 	const maxNamed = 5
 

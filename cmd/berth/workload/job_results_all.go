@@ -133,7 +133,7 @@ func fetchPartResults(
 
 // partMayHaveResults reports whether it's worth asking the server for the results of a task or rank.
 func partMayHaveResults(part *model.Instance) bool {
-	// These don't depend on attempts, because a task that was transferred to another user has files but no run.
+	// Check this before counting attempts, because a task that was transferred to another user has files but no run.
 	if part.Volume != "" || part.JobStatus() == model.JobSucceeded {
 		return true
 	}

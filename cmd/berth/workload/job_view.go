@@ -32,7 +32,8 @@ func attemptText(j *model.Instance) string {
 	return text
 }
 
-// isRestartedJob reports whether i is a job that's past its first attempt. For a notebook, that would be no news.
+// isRestartedJob reports whether i is a job that's past its first attempt. Other instances, such as notebooks, are
+// restarted all the time, so their attempts aren't worth pointing out.
 func isRestartedJob(i *model.Instance) bool { return i.Kind == model.KindJob && i.Attempts > 1 }
 
 // retriesLeft returns how many more restarts the restart policy allows.

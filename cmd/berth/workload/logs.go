@@ -118,14 +118,16 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 	return cl.Logs(ctx, ref, o, a.Stdout)
 }
 
-// runBeforeRestart returns the last run of inst that started, if the latest attempt can't have any output yet.
-// Otherwise it returns nil, as it does for an array, whose tasks have attempts of their own.
+// runBeforeRestart returns the run to show while inst is waiting to restart, which is its last run that started. It
+// returns nil if the latest attempt may have output of its own. It also returns nil for an array, because each task
+// has its own attempts.
 func runBeforeRestart(ctx context.Context, cl *client.Client, inst *model.Instance) (*model.Run, error) {
 	latest := inst.LatestRun
 	if latest == nil || latest.Attempt == 1 || !latest.StartedAt.IsZero() {
 		return nil, nil
 	}
-	if latest.Phase.IsTerminal() && latest.Node != "" {
+	wasPlaced := latest.Node != ""
+	if wasPlaced && latest.Phase.IsTerminal() {
 		return nil, nil // its log may say why it failed to start
 	}
 
@@ -167,7 +169,8 @@ func followLogs(
 	if inst.Run == "" {
 		out.firstAttempt++
 	}
-	if job.Preempted { // show how far it got, since the wait can be long
+	// A preempted job may wait a long time for its next attempt, so also show the attempt that was preempted.
+	if job.Preempted {
 		out.firstAttempt--
 	}
 	if out.lines != nil {

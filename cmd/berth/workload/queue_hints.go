@@ -31,8 +31,8 @@ func queueSections(n *cli.NameResolver, i *model.Instance, e *model.QueueEntry) 
 	}
 }
 
-// startBesideStatus is expectedStartText for output that also has the instance's status message. It doesn't repeat
-// that message as the reason why the start time is unknown.
+// startBesideStatus says when a run is expected to start, for output that also shows the instance's status message. If
+// the time is unknown, it gives the reason, unless that would just repeat the status message.
 func startBesideStatus(i *model.Instance, e *model.QueueEntry) string {
 	if e.UnknownBecause != "" && e.UnknownBecause == i.Message {
 		return startCell(e)

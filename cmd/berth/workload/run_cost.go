@@ -19,8 +19,8 @@ func rateText(r *model.Run) string {
 // priceText returns the hourly price and how long the budget will last at that price, or "" for a free run.
 func priceText(p *model.RunPrice) string { return priceMessage(p).Message }
 
-// priceBesideWarnings is priceText for output that also lists the instance's warnings. It leaves out the forecast if a
-// warning already gives it.
+// priceBesideWarnings is like priceText, but for output that also lists the instance's warnings. It doesn't say when
+// the budget runs out if a warning already does.
 func priceBesideWarnings(inst *model.Instance) string {
 	hasBudgetWarning := model.Warnings(inst.Warnings).Of(model.ReasonAnyBudget) != nil
 	if inst.Price == nil || !hasBudgetWarning {

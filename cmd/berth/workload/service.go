@@ -72,7 +72,7 @@ func serviceLines(cl *client.Client, inst *model.Instance, access *model.Instanc
 
 const sharedServiceNote = "Shared: callers can use the server's whole API, even to change or delete its models and data"
 
-// isSharedService reports whether an instance from the API is a service that other members can call.
+// isSharedService reports whether inst is a service that members other than its owner can call.
 func isSharedService(inst *model.Instance) bool {
 	return inst.IsService && (inst.WebAccess == model.WebMembers || len(inst.WebUsers) > 0)
 }
@@ -102,8 +102,9 @@ func certificateAdvice(cl *client.Client, info *model.ServiceInfo) []string {
 	}
 }
 
-// tunnelAdvice says how to get around the built-in certificate. That certificate has no hostname, so it wouldn't help
-// to give clients the cluster's CA. localURL is berthd's plain HTTP address on the server, or "" if it has none.
+// tunnelAdvice says how to call a service through an SSH tunnel when berthd uses its built-in TLS certificate. That
+// certificate has no hostname, so it wouldn't help to give clients the cluster's CA. localURL is berthd's plain HTTP
+// address on the server, or "" if it has none.
 func tunnelAdvice(cl *client.Client, localURL, path string) []string {
 	const problem = "Other clients reject berth's built-in certificate. Ask an operator to set tls.certificate"
 
@@ -120,8 +121,8 @@ func tunnelAdvice(cl *client.Client, localURL, path string) []string {
 	}
 }
 
-// servesOldCode reports whether inst is a service whose server started before a sync changed its files. A service
-// that's asleep or queued will start with the new files.
+// servesOldCode reports whether inst is a service whose process started before a sync changed its files. done is the
+// outcome of that sync. A service that's asleep or queued will start with the new files.
 func servesOldCode(ctx context.Context, cl *client.Client, inst *model.Instance, done archive.Outcome) bool {
 	changed := len(done.Updated) > 0 || len(done.Deleted) > 0
 	if !changed || !inst.IsService {

@@ -16,21 +16,24 @@ import (
 	"berth/model/setupcache"
 )
 
-// The setup in berth.yaml runs as a job, whose result the server saves as an image. The server finds the images of
-// setups with the same settings, and this file picks the one with the same files. If there is none, setup_job.go starts
-// the job. See guest/setup/DESIGN.md.
+// The setup in berth.yaml installs a project's dependencies. It runs as a job, and the server saves the result as an
+// image, which serves as a cache. A dry run of that job lists the images of earlier setups with the same settings, and
+// this file picks one that was built from the same files. If there is none, setup_job.go starts the job.
+//
+// In this file, n.request is the request for the instance that needs the image. base is the spec that a dry run
+// planned for that instance, so base.Image is the image that the setup starts from. See guest/setup/DESIGN.md.
 
 // setup is a berth.yaml's setup, along with the state of the cache for the local files.
 type setup struct {
-	request *model.CreateInstanceRequest // for its job, without a name or an upload
+	request *model.CreateInstanceRequest // the request for the setup's job, without a name or an upload
 	planned *model.Instance              // the result of a dry run of request
-	files   setupcache.Tree
+	files   setupcache.Tree              // the local files that would be uploaded
 
 	// usable is the newest cached image that matches the files, or nil if there is none.
 	usable *setupcache.CachedSetup
 }
 
-// findSetup looks up the setup in the cache. base is the planned spec of the request.
+// findSetup plans the setup's job, and looks for a cached image that makes running it unnecessary.
 func (n *createFlags) findSetup(
 	ctx context.Context, env local.Env, cl *client.Client, base *model.RunSpec,
 ) (*setup, error) {
@@ -50,9 +53,10 @@ func (n *createFlags) findSetup(
 	s := &setup{request: request, planned: planned, files: upload.Tree()}
 	keepsVolume := model.KeepsVolume(n.request.Kind, n.request.Volume != "")
 	for _, cached := range planned.Plan.CachedSetups {
-		// A volume that outlives the image would hide what later setups write to its directory.
-		hidden := keepsVolume && slices.Contains(cached.ChangedDirs, base.DataDir())
-		if !hidden && cached.Inputs.Digest(s.files) == cached.Digest {
+		// Skip an image whose setup wrote to the directory where this instance mounts its volume. If that volume is
+		// kept from one image to the next, it would hide those files.
+		hiddenByVolume := keepsVolume && slices.Contains(cached.ChangedDirs, base.DataDir())
+		if !hiddenByVolume && cached.Inputs.Digest(s.files) == cached.Digest {
 			s.usable = &cached
 			break
 		}
@@ -74,11 +78,10 @@ func (n *createFlags) projectFiles(env local.Env) (*folder.Selection, error) {
 	return files, files.Sources[0].Root.Close()
 }
 
-// uploadWithSetup uploads the files and gives the request the image of berth.yaml's setup, if it has one. base is the
-// request's planned spec.
+// uploadWithSetup uploads the files. If berth.yaml has a setup, it also makes n.request use the setup's image.
 //
-// If the image isn't cached, uploadWithSetup starts its job with the same upload, and doesn't wait for it. The server
-// holds the instance back until the image exists.
+// If that image isn't cached, uploadWithSetup starts the setup's job with the same upload, and doesn't wait for it.
+// The server holds the instance back until the image exists.
 func (n *createFlags) uploadWithSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
 	if !n.hasSetup() {
 		return n.upload.send(ctx, a, cl, &n.request)
@@ -103,9 +106,9 @@ func (n *createFlags) uploadWithSetup(ctx context.Context, a *cli.App, cl *clien
 	return nil
 }
 
-// completeSetup gives the request the image of berth.yaml's setup, if it has one. Unlike uploadWithSetup, it waits
-// until the image exists, and leaves the upload to the caller. It's for replacing an instance, which a failed setup
-// must leave untouched.
+// completeSetup makes n.request use the setup's image, if berth.yaml has a setup. Unlike uploadWithSetup, it waits
+// until the image exists, and leaves the instance's upload to the caller. Use it to replace an instance, because the
+// old instance must not be deleted if the setup fails.
 func (n *createFlags) completeSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
 	if !n.hasSetup() {
 		return nil
@@ -122,7 +125,8 @@ func (n *createFlags) completeSetup(ctx context.Context, a *cli.App, cl *client.
 		return nil
 	}
 
-	upload := n.upload // a copy, because the record of the upload belongs to the instance
+	// Upload through a copy of n.upload, whose own state must only describe the instance's upload.
+	upload := n.upload
 	build, err := n.startSetup(ctx, a, cl, s, &upload, s.request)
 	if err != nil {
 		return err
@@ -137,7 +141,8 @@ func (n *createFlags) completeSetup(ctx context.Context, a *cli.App, cl *client.
 		return err
 	}
 
-	// The user may have edited the files in the meantime.
+	// Look the image up again, because the user may have edited the files in the meantime. After --rebuild, only the
+	// image that was just built will do.
 	s, err = n.findSetup(ctx, a.Env, cl, base)
 	if err != nil {
 		return err
@@ -161,7 +166,7 @@ func (n *createFlags) useCachedSetup(base *model.RunSpec, cached *setupcache.Cac
 func (n *createFlags) replaceImage(base, image string) {
 	n.request.Image = image
 	for name, value := range n.request.Template.Variables {
-		if value == base { // the template's variable for its image
+		if value == base { // this variable chose the base image
 			delete(n.request.Template.Variables, name)
 		}
 	}
@@ -186,24 +191,29 @@ func (n *createFlags) setupRequest(
 	r.StoragePolicy = "delete"
 	r.Image = base.Image
 
-	// berth-helper runs the scripts, and must be PID 1 to observe them.
+	// There are two scripts: one that runs first, as root, and one that runs as the image's user.
 	rootScript := strictScript(own.setup.rootScript())
 	commands := strings.Join(n.file.setup.command, "")
 	script := strictScript(commands)
+
+	// An incremental setup can start from the image of an earlier setup whose steps (commands) begin the same way.
+	// Steps are compared by their checksums.
 	if own.setup.incremental {
 		r.Incremental = &model.IncrementalSetup{Rebuild: n.rebuild}
 		script, r.Incremental.Steps = splitIntoSteps(rootScript, commands)
 
-		// A step does something else once the installer's settings have changed.
+		// The same command has a different effect once pip's or uv's settings change, so add those to each checksum.
 		installer := installerChecksum(upload.Readers(), rootScript+"\n"+commands)
 		for i := range r.Incremental.Steps {
 			r.Incremental.Steps[i] += installer
 		}
 
-		// Starting images are shared among the same jobs as caches are.
+		// A setup only starts from the images of jobs that would share its cache.
 		r.Cache = n.request.Cache
 		r.LocalFolder.Repository = n.request.LocalFolder.Repository
 	}
+
+	// berth-helper runs the scripts. It must be PID 1 to observe them, so turn off the entrypoint and init.
 	r.Command = setupcache.Command(rootScript, script, own.setup.inputs)
 	r.Entrypoint = []string{""}
 	r.Init = new(false)
@@ -225,7 +235,7 @@ func (n *createFlags) setupRequest(
 	return r, nil
 }
 
-// isSetupOf reports whether an image is the result of a setup on base.
+// isSetupOf reports whether image is the result of running a setup on the image base.
 func isSetupOf(image, base string) bool {
 	return strings.HasPrefix(image, setupcache.ImageName(model.Slugify(base), ""))
 }

@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// settingByReason maps the reason of a run that ran out of a resource to the setup's setting for that resource.
+// settingByReason maps each reason for running out of a resource to the berth.yaml setting that raises the limit.
 var settingByReason = map[string]string{
 	model.ReasonOOM:         "memory",
 	model.ReasonChildOOM:    "memory",
@@ -23,7 +23,8 @@ var settingByReason = map[string]string{
 	model.ReasonMaxDuration: "max-duration",
 }
 
-// explainSetupFailure returns the error for a setup job that ended without an image. cause is waitForJob's result.
+// explainSetupFailure returns the error for a job that ran berth.yaml's setup, but ended without saving an image.
+// whatFailed begins the message, as in "can't start nb". cause is the error from waitForJob, and may be nil.
 func explainSetupFailure(
 	ctx context.Context, cl *client.Client, job *model.Instance, whatFailed string, cause error,
 ) error {

@@ -24,7 +24,8 @@ func (s *setupFlags) addFlags(f *pflag.FlagSet) {
 
 func (s *setupFlags) rootScript() string { return joinCommands(s.root) }
 
-// addSetupGrants adds what the user must approve before the setup runs.
+// addSetupGrants calls add for each thing that the user must approve before the setup runs: its commands, and any
+// GPUs.
 func (f *berthFile) addSetupGrants(add func(kind string, names ...string)) {
 	var own requestFlags
 	_ = f.apply(f.setup, &own) // checked when the file was read

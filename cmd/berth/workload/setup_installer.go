@@ -12,13 +12,16 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// Python's installers take a package as installed if its name and version match, wherever it came from. And they keep
-// an environment's Python unless the project rules it out. So rerunning them follows neither a changed index nor a
-// relaxed Python version. This file finds such settings in a project, so that changing one causes a clean build.
+// An incremental setup is normally updated: its commands run again on the image that they built before. A clean build
+// runs them on the base image instead.
 //
-// A needless match only costs a clean build in place of an update, so files are recognized by name at any depth.
+// An update misses some changes to the settings of Python's installers, such as pip and uv. They don't reinstall a
+// package when its index changes, as long as the name and version still match. Nor do they switch to a newer Python
+// when the project starts to allow one. This file finds those settings, so that changing one causes a clean build.
+//
+// A false match only costs a clean build, so files are recognized by their base name, in any directory.
 
-// installerChecksum returns a checksum of the settings that an update wouldn't follow. files maps the path of each
+// installerChecksum returns a checksum of the settings whose changes an update would miss. files maps the path of each
 // uploaded file to a function that reads it. script holds the setup's commands.
 func installerChecksum(files map[string]func() []byte, script string) string {
 	used := usedFiles(files, script)
@@ -71,12 +74,15 @@ func mentionedFiles(text string) []string {
 // usedFiles returns the paths of the files that script may run or install from, directly or through other files.
 func usedFiles(files map[string]func() []byte, script string) map[string]bool {
 	found := map[string]bool{}
-	for texts := []string{script}; len(texts) > 0; texts = texts[1:] {
-		mentioned := mentionedFiles(texts[0])
+	queue := []string{script} // the texts that have yet to be searched
+	for len(queue) > 0 {
+		mentioned := mentionedFiles(queue[0])
+		queue = queue[1:]
+
 		for name, read := range files {
 			if !found[name] && slices.Contains(mentioned, path.Base(name)) {
 				found[name] = true
-				texts = append(texts, string(read()))
+				queue = append(queue, string(read()))
 			}
 		}
 	}
@@ -87,11 +93,11 @@ var (
 	// listingOption matches the options in a requirements file that only say which packages to install.
 	listingOption = regexp.MustCompile(`^(-[rce]|--(requirement|constraint|editable|hash))`)
 
-	// seedPackage matches a requirement that uv never removes from a seeded environment.
+	// seedPackage matches a requirement for one of the packages that "uv venv --seed" installs. uv never removes them.
 	seedPackage = regexp.MustCompile(`(?i)^(pip|setuptools|wheel)([^\w.-]|$)`)
 )
 
-// requirementsSettings returns the lines of a requirements file that an update wouldn't follow.
+// requirementsSettings returns the lines of a requirements file whose changes an update would miss.
 func requirementsSettings(text []byte) (settings []string) {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -103,14 +109,14 @@ func requirementsSettings(text []byte) (settings []string) {
 	return settings
 }
 
-// installerKeys are the keys under which uv, pixi and Poetry keep such settings, at various depths.
+// installerKeys are the TOML keys under which uv, pixi and Poetry keep indexes and Python versions, at various depths.
 var installerKeys = []string{"requires-python", "uv", "pypi-options", "index", "source"}
 
 // manifestSettings returns the values of installerKeys in a TOML file.
 func manifestSettings(text []byte) (settings []string) {
 	var manifest map[string]any
 	if err := toml.Unmarshal(text, &manifest); err != nil {
-		return []string{string(text)} // the installer may understand more
+		return []string{string(text)} // the installer may still be able to parse it, so all of it counts
 	}
 
 	var search func(prefix string, table map[string]any)

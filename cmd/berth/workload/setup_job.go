@@ -16,28 +16,32 @@ import (
 	"berth/model/setupcache"
 )
 
-// setupDescription tells setup jobs from other jobs with the same name.
+// A setup job runs the install commands in berth.yaml, and the server saves its result as an image. Several berth
+// commands may need the same image at once. The first one starts the job, and the others join it, which means that
+// they wait for that job instead of starting their own. They find it by its name (see jobName).
+
+// setupDescription is the description of every setup job. It tells them from users' jobs that have the same name.
 const setupDescription = berthFileName + " setup"
 
 // setupBuild is a setup job that this command has started or joined. The server finishes it without the client's help.
 type setupBuild struct {
 	job     *model.Instance
 	image   string                      // the name that the job's image will have
-	request model.CreateInstanceRequest // finds the image in the cache
+	request model.CreateInstanceRequest // the job's request; a dry run of it lists the cached images
 
 	// rerun is set if the setup has run before with the same settings, and runs again because files have changed.
 	rerun bool
 }
 
-// jobName returns the name of the job that runs the setup on the upload with the given checksum. Jobs with the same
+// jobName returns the name of the job that runs the setup on the files with the given checksum. Jobs with the same
 // name have the same settings and files, so it's always valid to join one.
-func (s *setup) jobName(upload string) string {
+func (s *setup) jobName(filesChecksum string) string {
 	job := s.planned
 	parts := []string{
-		job.Plan.SetupKey,
+		job.Plan.SetupKey, // a checksum of the setup's settings
 		job.Plan.Spec.DataDir(),
-		upload,
-		job.Plan.Spec.Image,        // the key only has the digest, but the image is named after this spelling
+		filesChecksum,
+		job.Plan.Spec.Image,        // SetupKey only has the base image's digest, but the new image gets its name
 		job.Parent,                 // only the same submitter can wait for a setup
 		job.Project,                // pays for the job
 		job.Resources.NodeSelector, // a job that's queued for a full node must not hold up other nodes
@@ -49,36 +53,38 @@ func (s *setup) jobName(upload string) string {
 // checksumOf returns a checksum of all files. Unlike an upload's ID, it's the same for every checkout.
 func checksumOf(files setupcache.Tree) string { return setupcache.Everything().Digest(files) }
 
-// startSetup uploads the files, adds the upload to the request to, and starts or joins the setup job for that upload.
+// startSetup uploads the files, and starts or joins the setup job for them. It records the upload in receiver, which
+// is the request for either the instance or the setup's job.
 func (n *createFlags) startSetup(
-	ctx context.Context, a *cli.App, cl *client.Client, s *setup, upload *uploadFlags, to *model.CreateInstanceRequest,
+	ctx context.Context, a *cli.App, cl *client.Client,
+	s *setup, upload *uploadFlags, receiver *model.CreateInstanceRequest,
 ) (*setupBuild, error) {
 	if err := refuseImpossible(s.planned); err != nil {
 		return nil, n.setupError(err)
 	}
 
 	checksum := checksumOf(s.files)
-	if err := upload.send(ctx, a, cl, to); err != nil {
+	if err := upload.send(ctx, a, cl, receiver); err != nil {
 		return nil, err
 	}
 
-	// If a file changed in the meantime, the checksum may not describe what was sent.
+	// If a file changed during the upload, the checksum may not describe what was sent. Use the upload's ID instead.
 	filesNow, err := n.projectFiles(a.Env)
 	if err != nil {
 		return nil, err
 	}
 	if checksumOf(filesNow.Tree()) != checksum {
-		checksum = to.Upload.ID
+		checksum = receiver.Upload.ID
 	}
 
 	r := *s.request
 	r.Name = s.jobName(checksum)
 	if r.Incremental != nil && r.Incremental.Rebuild {
-		r.Name += "-clean" // a rebuild must not join an update
+		r.Name += "-clean" // --rebuild must not join a job that only updates an earlier image
 	}
-	r.Upload = to.Upload
-	r.WorkDir = to.WorkDir
-	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
+	r.Upload = receiver.Upload
+	r.WorkDir = receiver.WorkDir
+	r.Provenance = nil // hide the Git commit from the setup, because other commits will reuse its image
 
 	job, err := n.createOrJoinSetup(ctx, a, cl, &r, s.planned.Plan)
 	if err != nil {
@@ -99,7 +105,8 @@ func (n *createFlags) createOrJoinSetup(
 		return job, err
 	}
 
-	// Only a new job needs more space. One that's in progress may itself be what has taken it.
+	// Check the disk space only for a new job. If one is in progress, it may be using the space that seems to be
+	// missing.
 	if err := checkSetupSpace(a, plan); err != nil {
 		return nil, err
 	}
@@ -154,7 +161,7 @@ func canJoinSetup(job *model.Instance, rebuild bool) bool {
 		return false
 	}
 
-	// A rebuild is also the way around a save that's stuck.
+	// --rebuild doesn't join a job that's only saving its image, so that users can get past a save that's stuck.
 	commandsHaveRun := job.Reason == model.ReasonSavingImage
 	return !rebuild || !commandsHaveRun
 }
@@ -175,11 +182,11 @@ func (n *createFlags) awaitSetup(ctx context.Context, a *cli.App, cl *client.Cli
 }
 
 // follow shows the job's logs and the progress of the save, until the image exists or the setup has failed. whatFailed
-// begins the error in that case.
+// begins the error message for a failed setup, as in "can't start nb".
 func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, whatFailed string) error {
 	started := time.Now()
 
-	// A successful setup is deleted, so the wait ends with an error either way.
+	// The server deletes the job when it succeeds, so even then the wait ends with an error.
 	waitErr := waitForJob(ctx, a.WithOutputAsNotes(), cl, b.job, jobWaitFlags{logs: true})
 	if ctx.Err() != nil || model.CodeOf(waitErr) == model.CodeUnavailable {
 		return waitErr
@@ -189,11 +196,13 @@ func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, 
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
-	if err == nil && ended.Desired != model.DesiredDeleted {
+	jobRemains := err == nil && ended.Desired != model.DesiredDeleted
+	if jobRemains {
 		return explainSetupFailure(ctx, cl, ended, whatFailed, waitErr)
 	}
 
-	// If someone deleted the job instead, there's no image, which the instance's own status then explains.
+	// The job is gone, which normally means that it succeeded. Find its image in the cache, to tell the user about it.
+	// If someone deleted the job instead, there's no image, and the waiting instance's status explains why.
 	r := b.request
 	r.Upload = nil // the server may have deleted it along with the job
 	planned, err := planUnnamed(ctx, cl, r)
@@ -232,7 +241,7 @@ func noteSavedSetup(a *cli.App, saved setupcache.CachedSetup) {
 	}
 
 	in := saved.Inputs
-	if slices.Contains(in.Read, ".") {
+	if dependsOnAllFiles := slices.Contains(in.Read, "."); dependsOnAllFiles {
 		in.Read = []string{"any file"}
 	}
 	triggers := slices.Concat([]string{"its settings"}, in.Patterns, in.Read)
@@ -251,7 +260,8 @@ func isBuilding(ctx context.Context, cl *client.Client, inst *model.Instance, s 
 	return err == nil && strings.HasPrefix(job.Name, s.jobName(checksumOf(s.files)))
 }
 
-// hasFailedSetup reports whether an instance never got its image, because its setup failed or was deleted.
+// hasFailedSetup reports whether an instance never got its image, because its setup failed or was deleted. inst may be
+// nil. An instance's SetupJob is only set for as long as it lacks the image.
 func hasFailedSetup(ctx context.Context, cl *client.Client, inst *model.Instance) bool {
 	if inst == nil || inst.SetupJob == "" {
 		return false

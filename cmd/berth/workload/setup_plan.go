@@ -15,14 +15,15 @@ const (
 	minSetupStorageMiB = 1 << 10
 	maxSetupStorageMiB = 50 << 10
 
-	// setupCopies is how many times a node needs the space that a setup has written. The image, compressed and unpacked,
-	// is about as large as the volume at its fullest: 9 GiB each for PyTorch. The unused part of the volume is released
-	// before the save.
+	// setupCopies is how many copies of a setup's files its node holds while it saves them. One is on the job's
+	// volume, whose unused space has been released by then. The other is the new image, which takes about as much
+	// space when both its compressed and unpacked forms are counted. For PyTorch, each copy is 9 GiB.
 	setupCopies = 2
 )
 
-// planSetup does a dry run of a setup's job. Unless r sets the storage, planSetup chooses it and stores it in r.
-// instanceMiB is the storage of the instance that needs the image, or nil for the default.
+// planSetup does a dry run of r, the request for the job that runs berth.yaml's setup and saves the result as an
+// image. Unless r sets the job's storage, planSetup chooses it and stores it in r. instanceMiB is the storage of the
+// instance that needs the image, or nil for the default.
 func planSetup(
 	ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest, instanceMiB *int64,
 ) (*model.Instance, error) {
@@ -30,7 +31,7 @@ func planSetup(
 		return planUnnamed(ctx, cl, *r)
 	}
 
-	// Without the list of nodes, the dry run still checks the request.
+	// First try a size that suits the node with the most free space. Skip this if the nodes can't be listed.
 	if nodes, err := cl.Nodes.List(ctx, client.ListOptions{}); err == nil {
 		var freeMiB int64
 		for _, node := range nodes.Items {
@@ -44,8 +45,8 @@ func planSetup(
 		}
 	}
 
-	// The setup may not be allowed on the node with the most space. A default must never be the reason for a refusal, so
-	// fall back to what the instance needs anyway.
+	// That can fail if the setup isn't allowed on that node. A size that berth chose must never get the job refused,
+	// so fall back to the storage that the instance needs anyway.
 	r.Resources.StorageMiB = instanceMiB
 	return planUnnamed(ctx, cl, *r)
 }

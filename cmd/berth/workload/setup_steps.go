@@ -10,8 +10,12 @@ import (
 	"berth/model/setupcache"
 )
 
-// splitIntoSteps divides an incremental setup into steps. It returns the user's script, made strict and with a
-// checkpoint between its steps, and a checksum of each step. rootScript is the first step, unless it's empty.
+// An incremental setup can start from the image of an earlier setup that began with the same commands, even one that
+// failed partway. For that, its scripts are divided into steps. Each step has a checksum, by which setups are
+// compared. Between two steps goes a checkpoint, which is shell code that records how many steps have finished.
+
+// splitIntoSteps returns script with checkpoints and the edits of strictScript, and the checksum of each step.
+// rootScript, which runs first and as root, is a single step unless it's empty.
 func splitIntoSteps(rootScript, script string) (edited string, checksums []string) {
 	addStep := func(user, commands string) {
 		sum := sha256.Sum256([]byte(user + " " + strings.TrimSpace(commands)))
@@ -25,14 +29,15 @@ func splitIntoSteps(rootScript, script string) (edited string, checksums []strin
 		return "", checksums
 	}
 
-	// A setup always runs with set -e, and that line shouldn't count as a finished step.
+	// A setup always runs with set -e, so drop that line rather than count it as a step.
 	script = strings.TrimPrefix(script, "set -e\n")
 
-	checkpoints := map[uint]string{}
+	// Each command's start ends the step before it.
+	checkpoints := map[uint]string{} // keyed by offset in script
 	var stepStart uint
 	for _, offset := range commandStarts(script) {
-		if len(checksums)+1 == setupcache.MaxSteps {
-			break // the rest is one step
+		if oneStepLeft := len(checksums) == setupcache.MaxSteps-1; oneStepLeft {
+			break // the rest of the script becomes that step
 		}
 		addStep("user", script[stepStart:offset])
 		checkpoints[offset] = setupcache.Checkpoint(len(checksums))
@@ -52,8 +57,9 @@ func commandStarts(script string) []uint {
 
 	var offsets []uint
 	for i, statement := range file.Stmts {
-		// Any heredoc of an earlier line has ended by now, so the text before the offset is a complete step.
-		if i > 0 && statement.Pos().Col() == 1 {
+		// Never split within a line. In "cat <<EOF; b", the heredoc's text comes after b, but belongs to cat's step.
+		startsLine := statement.Pos().Col() == 1
+		if i > 0 && startsLine {
 			offsets = append(offsets, statement.Pos().Offset())
 		}
 	}

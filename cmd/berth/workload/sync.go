@@ -151,7 +151,8 @@ func isInstanceOfFolder(env local.Env, inst *model.Instance, here *folder.Folder
 }
 
 // syncSource returns the settings for the directory to sync from. That's the directory given on the command line, or
-// else the origin of the instance with the given ID. A directory that berth.yaml names is ignored.
+// else the origin of the instance with the given ID. A directory that berth.yaml names is ignored. startDir is the
+// path of the uploaded directory in the instance.
 func (u *uploadFlags) syncSource(env local.Env, id, startDir string) uploadFlags {
 	from := uploadFlags{followed: u.followed, name: path.Base(startDir), allowAnyName: u.allowAnyName}
 	if !u.isFromFile() {

@@ -80,8 +80,9 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	return u.await(ctx, a, cl, inst)
 }
 
-// deleteOld deletes the instance to replace, provided that the request still takes over its volume. The preparation can
-// last minutes, in which an instance that had no files may have started.
+// deleteOld deletes the instance to replace, provided that the request still takes over its volume. That needs
+// checking because prepare can take minutes, during which an instance without a volume may have started and gotten
+// one.
 func (u *upFlags) deleteOld(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	// It's fine if someone has deleted the instance since the user confirmed. Its files are still on the volume.
 	current, err := cl.Instances.Get(ctx, old.ID)
@@ -133,10 +134,11 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	return nil
 }
 
-// hasNeverHadFiles reports whether an instance has neither had its setup image nor been given a volume. volume is the
-// result of volumeToKeep.
+// hasNeverHadFiles reports whether an instance can't have any files, because it has no volume and has never been able
+// to start. volume is the result of volumeToKeep.
 func hasNeverHadFiles(inst *model.Instance, volume string) bool {
-	return inst.SetupJob != "" && volume == ""
+	awaitsSetupImage := inst.SetupJob != ""
+	return awaitsSetupImage && volume == ""
 }
 
 // prepare checks the plan, asks the user for confirmation, runs the setup and uploads the files.
@@ -172,12 +174,14 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		return err
 	}
 
-	// The old instance and its files must stay as they are until the setup has succeeded.
+	// If there are no files at stake, the setup can finish in the background.
 	hasNothingToLose := old == nil || hasNeverHadFiles(old, u.request.Volume)
 	if hasNothingToLose && u.hasSetup() {
 		u.upload.synced = true // prepare the instance for later syncs
 		return u.uploadWithSetup(ctx, a, cl, &plan.Spec)
 	}
+
+	// Otherwise wait for it, because the old instance must stay as it is unless the setup succeeds.
 	if err := u.completeSetup(ctx, a, cl, &plan.Spec); err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func volumeState(v *model.Volume) string {
 		return fmt.Sprintf("moving %d%%", v.Incoming.Percent())
 	case v.Incoming != nil: // data is arriving, but not from a move
 		return fmt.Sprintf("restoring %d%%", v.Incoming.Percent())
-	case v.ShowsBackup != "":
+	case v.ShowsBackup != "": // a temporary volume with a backup's files
 		return "backup view"
 	case v.Detached:
 		return "detached"
@@ -162,7 +162,7 @@ func volumeSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	)
 }
 
-// failoverText describes a service's move off a dead node. It names the old volume for as long as that exists.
+// failoverText describes a service's move off a dead node. It names the old volume if that volume still exists.
 func failoverText(n *cli.NameResolver, moved model.Failover) string {
 	text := fmt.Sprintf("%s, off node %s, with %s", words.Time(moved.At), moved.From, moved.DescribeBackup())
 	if old, err := n.Volume(moved.OldVolume); err == nil && !old.Purging && !old.IsLost() {

@@ -29,14 +29,11 @@ const (
 // diskSpace limits how much of containerd's disks an import or pull may use. A layer's unpacked size isn't known in
 // advance, and containerd doesn't limit it, so diskSpace keeps checking the free space until all layers are unpacked.
 type diskSpace struct {
-	max         int64 // size limit in bytes, from Policy.MaxImport
-	errMax      error // if set, the error for unpacked layers that exceed max
-	archiveLeft int64 // bytes that the rest of an imported archive may still use; starts at max
+	max         int64 // size limit in bytes: Policy.MaxImport, or what's left of a quota
+	errMax      error // the error for exceeding max, or nil for the default one about Policy.MaxImport
+	archiveLeft int64 // bytes that the rest of an imported archive may still use; starts at Policy.MaxImport
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
-
-	// errQuota is set if max is what's left of a quota instead. It's the error for exceeding max.
-	errQuota error
 
 	// unpacked returns the size and file count of the layers that this import or pull has unpacked. Containers and
 	// other pulls share the disks, so a drop in free space isn't necessarily this image's fault. The call is slow, so
@@ -111,8 +108,8 @@ func (s *Store) measureDisks(ctx context.Context) (*diskSpace, error) {
 //     get that far.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
-// unpackedBy returns the total size and file count of the layers unpacked under ctx's lease, except those from before
-// since. If it can't tell, it returns a result that exceeds every limit.
+// unpackedBy returns the total size and file count of the layers that were unpacked under ctx's lease since the given
+// time. If it can't tell, it returns a result that exceeds every limit.
 func (s *Store) unpackedBy(ctx context.Context, since time.Time) snapshots.Usage {
 	unknown := snapshots.Usage{Size: math.MaxInt64, Inodes: math.MaxInt64}
 	lease, hasLease := leases.FromContext(ctx)
@@ -269,8 +266,6 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	}
 
 	switch {
-	case used.Size > m.max && m.errMax != nil:
-		return m.errMax
 	case used.Size > m.max:
 		return m.newLimitError("unpacked image")
 	case used.Inodes > maxFiles:
@@ -279,9 +274,10 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 	return nil
 }
 
+// newLimitError returns the error for exceeding max. what names the thing that's too large.
 func (m *diskSpace) newLimitError(what string) error {
-	if m.errQuota != nil {
-		return m.errQuota
+	if m.errMax != nil {
+		return m.errMax
 	}
 	return fmt.Errorf("%w: %s exceeds the import size limit (%s)", runtime.ErrInvalid, what, words.Bytes(m.max))
 }

@@ -96,6 +96,7 @@ func (n *newSnapshot) commit(ctx context.Context, base *baseImage, diffID digest
 		return n.store.client.WrapError(snapshotter.Remove(ctx, n.key), "remove snapshot")
 	}
 
+	// containerd names a snapshot after its chain ID. For a layer without a parent, that's the layer's own diff ID.
 	name := diffID
 	if parent != "" {
 		name = identity.ChainID([]digest.Digest{parent, diffID})

@@ -49,14 +49,16 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
-	// layerOrder starts the largest layer right away, and the others in order. Unpack one of those others per CPU, and
-	// at least two, but leave one of MaxParallelUnpacks for the largest layer.
-	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU()))
+	// layerOrder unpacks the largest layer right away, which takes one of the MaxParallelUnpacks slots. The other
+	// layers go in order, and get one slot per CPU.
+	const minSlots = 2
+	slots := max(minSlots, goruntime.NumCPU())
+	slots = min(slots, MaxParallelUnpacks-1)
 	order := &layerOrder{
 		Applier:    applier,
 		fetchLayer: fetch,
 		layers:     manifest.Layers,
-		unpacks:    semaphore.NewWeighted(int64(unpacks)),
+		unpacks:    semaphore.NewWeighted(int64(slots)),
 	}
 
 	unpacker, err := unpack.NewUnpacker(ctx, store,
@@ -222,7 +224,7 @@ func (s *Store) timeToUnpack(ctx context.Context, layer ocispec.Descriptor) time
 	if err != nil {
 		return 0 // unpacking reports a missing layer
 	}
-	return time.Duration(stored.Size>>20) * unpackTimePerMiB
+	return time.Duration(stored.Size/mib) * unpackTimePerMiB
 }
 
 // unpackLimit returns how long unpacking stored images may take. A layer counts once, however often it's listed.

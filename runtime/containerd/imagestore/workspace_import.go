@@ -160,10 +160,10 @@ func (s *Store) unpackForWorkspace(
 	}
 	if limit.Bytes < space.max {
 		space.max = limit.Bytes
-		space.errQuota = limit.Err
+		space.errMax = limit.Err
 	}
 
-	// The lease also holds the layers that were already unpacked, which take no more space.
+	// Count only the layers that are unpacked from now on. The lease also holds older ones, which take no more space.
 	start := time.Now()
 	space.unpacked = func() snapshots.Usage { return s.unpackedBy(ctx, start) }
 

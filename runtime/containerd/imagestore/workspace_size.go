@@ -62,6 +62,7 @@ func (s *Store) labelSizes(ctx context.Context, image images.Image) error {
 			len(manifest.Layers), len(diffIDs))
 	}
 
+	// Give each layer a label. That leaves rest with the JSON documents, and the images that aren't unpacked.
 	for i, snapshot := range identity.ChainIDs(diffIDs) {
 		usage, err := s.client.SnapshotService(Snapshotter).Usage(ctx, snapshot.String())
 		if err != nil {

@@ -10,8 +10,8 @@ import (
 	"berth/model/oci"
 )
 
-// SpaceForSave implements runtime.Saver. It applies the checks that importForWorkspace starts with, as if the evictable
-// images were gone.
+// SpaceForSave implements runtime.Saver. It applies the checks that importForWorkspace starts with, as if the images in
+// request.Evictable had already been removed.
 func (s *Store) SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci.Space, error) {
 	added := []images.Image{{Name: request.Name}}
 	stored, err := s.listUnreplaced(ctx, added)
@@ -22,8 +22,8 @@ func (s *Store) SpaceForSave(ctx context.Context, request oci.SpaceRequest) (oci
 		return slices.Contains(request.Evictable, image.Name)
 	})
 
-	// This is optimistic if an image outside the workspaces has some of the same layers, which is better than refusing
-	// an image that would fit.
+	// Estimate the disk space that removing them would free. The estimate is too high if an image outside the
+	// workspaces has some of the same layers, but that's better than refusing an image that would fit.
 	freed := chargedBytes(stored) - chargedBytes(kept)
 
 	scope, _ := oci.CutScope(request.Name)

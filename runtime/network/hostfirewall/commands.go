@@ -14,14 +14,15 @@ func (r Ruleset) Commands(ctx context.Context, f Flow) []string {
 	switch {
 	case r.Name == firewalld:
 		return firewalldCommands(ctx, f)
-	case r.Name == ufw && f.to == nil:
+	case r.Name == ufw && f.isIncoming():
 		return []string{r.ufwCommand(f)}
-	case r.table != "":
+	case r.isNftables():
 		return r.nftCommands(f)
-	case f.to == nil:
+	case f.isIncoming():
 		return []string{fmt.Sprintf("%s -I INPUT -p %s --dport %d -j ACCEPT", r.iptables, f.protocol, f.port)}
 	}
 
+	// Let containers open connections to the outside. Let in only replies, and connections to published ports.
 	insert := r.iptables + " -I " + r.firstForwardChain()
 	return []string{
 		fmt.Sprintf("%s -i %s ! -o %[2]s -j ACCEPT", insert, f.from.link),
@@ -42,7 +43,7 @@ func (r Ruleset) firstForwardChain() string {
 
 // SavesChanges reports whether the effect of Commands survives a reboot.
 func (r Ruleset) SavesChanges(f Flow) bool {
-	return r.Name == ufw && f.to == nil || r.Name == firewalld
+	return (r.Name == ufw && f.isIncoming()) || r.Name == firewalld
 }
 
 var ufwDenialPattern = regexp.MustCompile(`(?m)^-A ufw-user-input .*-j (DROP|REJECT)`)
@@ -61,7 +62,7 @@ func (r Ruleset) ufwCommand(f Flow) string {
 // whatever else the operator hasn't saved.
 func firewalldCommands(ctx context.Context, f Flow) []string {
 	change := "--zone=trusted --change-interface=" + f.from.link
-	if f.to == nil {
+	if f.isIncoming() {
 		change = "--add-port=" + f.Port()
 		if zone := findZone(ctx, f.from); zone != "" {
 			change = "--zone=" + zone + " " + change
@@ -104,13 +105,14 @@ func findZone(ctx context.Context, from endpoint) string {
 func (r Ruleset) nftCommands(f Flow) (commands []string) {
 	hook := "input"
 	rules := []string{fmt.Sprintf("%s dport %d accept", f.protocol, f.port)}
-	if f.to != nil {
+	if !f.isIncoming() {
 		// berth's own table still decides what can reach a container.
 		hook = "forward"
 		rules = []string{"iifname " + f.from.link + " accept", "oifname " + f.from.link + " accept"}
 	}
 
-	// A table can have chains of both the operator and iptables. The latter are another Ruleset.
+	// A table can have both the operator's chains and those of iptables, which are called INPUT and FORWARD. Skip
+	// those, because they belong to another Ruleset.
 	chains := r.baseChains(hook)
 	if len(chains) > 1 {
 		chains = slices.DeleteFunc(chains, func(chain string) bool { return chain == strings.ToUpper(hook) })

@@ -42,6 +42,9 @@ func Outgoing(bridge string, subnet netip.Prefix) (Flow, bool) {
 	return Flow{protocol: "tcp", port: 443, from: container, to: &to}, ok
 }
 
+// isIncoming reports whether the connection is to the host itself, and not from a container to the internet.
+func (f Flow) isIncoming() bool { return f.to == nil }
+
 // Peer returns the address that the connection comes from.
 func (f Flow) Peer() netip.Addr { return f.from.address }
 
@@ -85,7 +88,7 @@ func Neighbor(local netip.Addr) netip.Addr {
 
 // Member returns an address in network that isn't the host's, or false if there is none.
 func Member(network netip.Prefix) (netip.Addr, bool) {
-	// Skip the network's own address, and prefer the second host to the first, which is usually a router.
+	// Prefer the second host to the first, which is usually a router. The network's own address is the last resort.
 	base := network.Masked().Addr()
 	for _, address := range []netip.Addr{base.Next().Next(), base.Next(), base} {
 		if _, ok := findEndpoint(address); ok && network.Contains(address) {

@@ -78,7 +78,7 @@ func (s *sandbox) build(f Flow, rules string) (err error) {
 
 	s.server = s.host
 	address := f.from.local
-	if f.to != nil {
+	if !f.isIncoming() {
 		if s.server, err = s.attach(*f.to); err != nil {
 			return err
 		}
@@ -188,7 +188,8 @@ func (s *sandbox) listen(protocol string) error {
 // connect returns nil if one of the attempts gets through to the server.
 func (s *sandbox) connect(ctx context.Context, f Flow, attempts int) (err error) {
 	for attempt := range attempts {
-		// The text tells this attempt's datagram from a late one that was sent before the rules were loaded.
+		// The text tells this attempt's datagram from a late one that was sent before the rules were loaded. The calls
+		// before and after loading them differ in their number of attempts.
 		text := fmt.Sprint(attempts, attempt)
 		err = within(s.client, func() error { return s.connectOnce(ctx, f.protocol, text) })
 		if err == nil || ctx.Err() != nil {
@@ -206,6 +207,7 @@ func (s *sandbox) connectOnce(ctx context.Context, protocol, text string) error 
 	}
 	defer conn.Close()
 
+	// For TCP, the handshake is proof enough. For UDP, a datagram has to arrive.
 	if s.inbox == nil {
 		return nil
 	}
@@ -239,7 +241,7 @@ func within(ns netns.NsHandle, work func() error) error {
 func onOwnThread(work func() error) error {
 	done := make(chan error)
 	go func() {
-		goruntime.LockOSThread()
+		goruntime.LockOSThread() // never unlocked, so the thread ends with the goroutine
 		done <- work()
 	}()
 	return <-done

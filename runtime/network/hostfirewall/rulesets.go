@@ -34,6 +34,9 @@ type Ruleset struct {
 	iptables string // the program that edits these rules, or empty for an nftables table
 }
 
+// isNftables reports whether the ruleset is an nftables table, and not the rules of an iptables backend.
+func (r Ruleset) isNftables() bool { return r.table != "" }
+
 const (
 	ufw       = "ufw"
 	firewalld = "firewalld"
@@ -118,7 +121,8 @@ func readTables(ctx context.Context, iptablesText string) ([]Ruleset, error) {
 		}
 		family := fields[1]
 		name := fields[2]
-		if family != "ip" && family != "inet" || strings.HasPrefix(name, "berth-") {
+		seesIPv4 := family == "ip" || family == "inet"
+		if !seesIPv4 || strings.HasPrefix(name, "berth-") {
 			continue
 		}
 
@@ -132,9 +136,10 @@ func readTables(ctx context.Context, iptablesText string) ([]Ruleset, error) {
 			r.Name = firewalld
 		}
 
-		saved := family == "ip" && strings.Contains("\n"+iptablesText, "\n*"+name+"\n")
+		// Keep a table of iptables only if the operator has added chains to it. Those of iptables have uppercase names.
+		fromIptables := family == "ip" && strings.Contains("\n"+iptablesText, "\n*"+name+"\n")
 		hasOwnChains := slices.ContainsFunc(r.baseChains(`\w+`), func(c string) bool { return c != strings.ToUpper(c) })
-		if !saved || hasOwnChains {
+		if !fromIptables || hasOwnChains {
 			tables = append(tables, r)
 		}
 	}
@@ -152,7 +157,7 @@ func (r Ruleset) baseChains(hook string) (names []string) {
 
 // load copies the rules into the calling thread's network namespace. sets is the output of "ipset save".
 func (r Ruleset) load(ctx context.Context, sets string) error {
-	if r.table != "" {
+	if r.isNftables() {
 		_, err := run(ctx, r.text, "nft", "-f", "-")
 		return err
 	}
@@ -162,8 +167,11 @@ func (r Ruleset) load(ctx context.Context, sets string) error {
 			return err
 		}
 	}
-	if _, err := run(ctx, r.text, r.iptables+"-restore", "-w", "5"); err != nil || r.Amend == nil {
+	if _, err := run(ctx, r.text, r.iptables+"-restore", "-w", "5"); err != nil {
 		return err
+	}
+	if r.Amend == nil {
+		return nil
 	}
 
 	listing, err := run(ctx, "", r.iptables, "-w", "5", "-S")

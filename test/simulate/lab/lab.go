@@ -67,8 +67,11 @@ type lab struct {
 	store   *state.Store
 	leader  *leader.Leader
 	stepper *leader.Stepper
-	tickAt  time.Time // when the state's next timer is due, or zero if there is none; unrelated to the tick constant
-	hasNews bool      // the latest step changed something that nodes or the next scheduler round will act on
+
+	// nextTimer is when the state's next timer is due, or zero if there is none.
+	nextTimer time.Time
+	// mayUnblockQueue is set by any change that the next scheduler round might act on.
+	mayUnblockQueue bool
 
 	nodes  []*node
 	people []*person
@@ -97,7 +100,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 
 	l, err := newLab(ctx, c)
 	for err == nil && !l.isOver() {
-		err = l.step(ctx)
+		err = l.runNextEvent(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("simulate %s: %w", words.Time(l.now), err)
@@ -113,8 +116,8 @@ func (l *lab) isOver() bool {
 	return len(l.open) == 0 || !l.now.Before(l.end.Add(maxOvertime))
 }
 
-// step advances the clock to the next event, runs everything that's due, and checks the outcome.
-func (l *lab) step(ctx context.Context) error {
+// runNextEvent advances the clock to the next event, runs everything that's due, and checks the outcome.
+func (l *lab) runNextEvent(ctx context.Context) error {
 	l.advance(l.nextWakeUp())
 	for len(l.agenda) > 0 && !l.agenda[0].at.After(l.now) {
 		next := l.agenda[0]
@@ -211,7 +214,7 @@ func (l *lab) nextWakeUp() time.Time {
 	}
 
 	consider(l.agenda[0].at)
-	consider(l.tickAt)
+	consider(l.nextTimer)
 	consider(state.NextPreemptionEnd(l.View(), l.now))
 	if l.idle.needsRounds {
 		consider(l.now.Truncate(time.Minute).Add(time.Minute))
@@ -261,19 +264,19 @@ func (l *lab) advance(to time.Time) {
 func (l *lab) settle(ctx context.Context) error {
 	l.syncNodes()
 	for range maxSteps {
-		l.hasNews = false
+		l.mayUnblockQueue = false
 		l.result.Seen["steps of the leader"]++
 		if err := l.stepper.Step(ctx); err != nil {
 			return err
 		}
 
-		hasNews := l.hasNews // save the step's value, because syncNodes may set the field too
+		changedByLeader := l.mayUnblockQueue // read it now, because syncNodes may set the field too
 		released := l.syncNodes()
-		l.tickAt = l.View().NextTickAt()
+		l.nextTimer = l.View().NextTickAt()
 
-		couldStartRun := released || (hasNews && l.queuedRunMightFit())
-		tickDue := !l.tickAt.IsZero() && !l.tickAt.After(l.now)
-		if !couldStartRun && !tickDue {
+		couldStartRun := released || (changedByLeader && l.queuedRunMightFit())
+		timerDue := !l.nextTimer.IsZero() && !l.nextTimer.After(l.now)
+		if !couldStartRun && !timerDue {
 			return nil
 		}
 	}
@@ -297,7 +300,9 @@ func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller
 		changesReservedPlace := func(p state.Placement) bool {
 			return p.Suggestion.PlaceReserved != l.View().Run(p.Run).PlaceReserved
 		}
-		l.hasNews = l.hasNews || slices.ContainsFunc(c.Placements, changesReservedPlace)
+		if slices.ContainsFunc(c.Placements, changesReservedPlace) {
+			l.mayUnblockQueue = true
+		}
 		l.checkVictims(c.Placements)
 	}
 

@@ -36,7 +36,7 @@ func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 		e := &events[i]
 		l.trace(&e.Event)
 		if e.Type != "run.waiting" && e.Type != "instance.in_the_way" {
-			l.hasNews = true
+			l.mayUnblockQueue = true
 		}
 
 		switch e.Type {

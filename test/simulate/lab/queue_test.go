@@ -10,7 +10,7 @@ import (
 func runUntil(t *testing.T, l *lab, end time.Time) {
 	t.Helper()
 	for l.now.Before(end) {
-		if err := l.step(t.Context()); err != nil {
+		if err := l.runNextEvent(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -41,6 +41,8 @@ func (m *CPUMeter) start() error {
 	if err != nil {
 		return err
 	}
+
+	// With cgroup v1, CPU time is counted in the cpuacct hierarchy.
 	root := cgroup.Host().Root
 	if !cgroup.Host().Unified {
 		root = filepath.Join(root, "cpuacct")
@@ -145,6 +147,7 @@ func (m *CPUMeter) awaitIdle() (total time.Duration) {
 	return total
 }
 
+// total returns the CPU time used so far. The test process is in the meter's cgroup, so its own time is subtracted.
 func (m *CPUMeter) total() time.Duration {
 	var self syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &self) // can't fail with these arguments

@@ -146,7 +146,8 @@ func listenOnOwnNetwork(t *testing.T) net.Listener {
 		}
 	}
 
-	// The addresses are reserved for documentation. The process ID keeps concurrent test runs apart.
+	// Split 203.0.113.0/24, which is reserved for documentation, into subnets of four addresses. The process ID picks
+	// one, which keeps concurrent test runs apart. Its two usable addresses are the ends of the link.
 	const subnets = 64
 	subnet := os.Getpid() % subnets
 	device := fmt.Sprintf("berthindex%d", subnet)

@@ -21,6 +21,7 @@ import (
 	"berth/test/support/ociarchive"
 )
 
+// image is the recipe for an image. mmdebstrap builds its root filesystem.
 type image struct {
 	name    string
 	options []string // for mmdebstrap
@@ -50,14 +51,19 @@ var pythonHook string
 var python = image{
 	name:    "python:3.14",
 	options: []string{"--include=gcc,libc6-dev", "--customize-hook=" + pythonHook},
-	config:  v1.Config{Cmd: []string{"bash"}, Env: []string{"PATH=/opt/conda/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}},
+	config: v1.Config{
+		Cmd: []string{"bash"},
+		Env: []string{"PATH=/opt/conda/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"},
+	},
 }
 
 func (i image) mmdebstrapArgs() []string {
 	return slices.Concat(i.options, []string{
 		"--quiet", "--variant=minbase", "--mode=root",
 		"--aptopt=Acquire::Languages \"none\"",
-		"--dpkgopt=path-exclude=/usr/share/doc/*", "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
+		"--dpkgopt=path-exclude=/usr/share/doc/*",
+		"--dpkgopt=path-exclude=/usr/share/man/*",
+		"--dpkgopt=path-exclude=/usr/share/locale/*",
 		"--customize-hook=rm -rf \"$1\"/var/cache/apt \"$1\"/var/lib/apt/lists",
 		"bookworm",
 	})
@@ -68,30 +74,35 @@ func main() {
 	name := flag.String("name", "", "reference of the image (default "+jupyter.name+" or "+python.name+")")
 	isPython := flag.Bool("python", false, "build the image with Python's packaging tools (requires micromamba)")
 	flag.Parse()
+
 	chosen := jupyter
 	if *isPython {
 		chosen = python
 	}
 	chosen.name = cmp.Or(*name, chosen.name)
+
 	if err := chosen.write(*output); err != nil {
 		fmt.Fprintln(os.Stderr, "jupyter:", err)
 		os.Exit(1)
 	}
 }
 
+// write puts the image's archive at output. It builds the archive first, unless the user's cache already has it.
 func (i image) write(output string) error {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return err
 	}
+
+	// The cached file is named after a checksum of the recipe, so that any change to the recipe causes a new build.
 	sum := sha256.Sum256(fmt.Append(nil, strings.Join(i.mmdebstrapArgs(), "\n"), i.config, i.name))
-	kept := filepath.Join(cache, "berth", fmt.Sprintf("jupyter-%x.tar", sum[:6]))
-	if _, err := os.Stat(kept); err != nil {
-		if err := i.build(kept); err != nil {
+	cached := filepath.Join(cache, "berth", fmt.Sprintf("jupyter-%x.tar", sum[:6]))
+	if _, err := os.Stat(cached); err != nil {
+		if err := i.build(cached); err != nil {
 			return err
 		}
 	}
-	return place(kept, output)
+	return linkOrCopy(cached, output)
 }
 
 // build creates the archive.
@@ -99,15 +110,19 @@ func (i image) build(archive string) error {
 	if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "jupyter")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	rootfs := filepath.Join(dir, "rootfs.tar")
 	if out, err := exec.Command("mmdebstrap", append(i.mmdebstrapArgs(), rootfs)...).CombinedOutput(); err != nil {
 		return fmt.Errorf("mmdebstrap: %w\n%s", err, out)
 	}
+
+	// Write to a temporary name, so that an interrupted build doesn't leave a partial archive in the cache.
 	file, err := os.Create(archive + ".new")
 	if err != nil {
 		return err
@@ -119,8 +134,8 @@ func (i image) build(archive string) error {
 	return os.Rename(archive+".new", archive)
 }
 
-// place creates a hard link to the archive, or a copy if output is on another file system.
-func place(archive, output string) error {
+// linkOrCopy creates a hard link to the archive, or a copy if output is on another file system.
+func linkOrCopy(archive, output string) error {
 	if err := os.MkdirAll(filepath.Dir(output), 0o755); err != nil {
 		return err
 	}
@@ -130,11 +145,13 @@ func place(archive, output string) error {
 	if os.Link(archive, output) == nil {
 		return nil
 	}
+
 	from, err := os.Open(archive)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
+
 	to, err := os.Create(output)
 	if err != nil {
 		return err
