@@ -256,7 +256,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	alreadyPromised := inst.NextRun != ""
 	if alreadyPromised {
 		t.result.Run = inst.NextRun
-		if updated.Spec.ImageDigest != inst.Spec.ImageDigest {
+		stored := instances.Get(t, "id", inst.ID).Spec
+		if updated.Spec.ImageDigest != stored.ImageDigest || updated.Spec.FreshRoot != stored.FreshRoot {
 			t.put(updated)
 		}
 		return t.view().checkImage(updated)
