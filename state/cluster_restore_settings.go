@@ -188,7 +188,9 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		merged.ToBeDeletedAt = current.ToBeDeletedAt
 	}
 
-	if len(old.ChangedFields(&merged)) > 0 || !merged.KeptUntil.Equal(old.KeptUntil) {
+	// ChangedFields covers only the fields that users set directly.
+	othersChanged := !merged.KeptUntil.Equal(old.KeptUntil) || merged.SharesCollected != old.SharesCollected
+	if len(old.ChangedFields(&merged)) > 0 || othersChanged {
 		t.instances.put(&merged)
 		t.volumes.followInstance(&merged)
 	}

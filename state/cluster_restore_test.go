@@ -66,3 +66,18 @@ func TestRestoreShowsTheVolumeOfAHandedOverArray(t *testing.T) {
 	w.want("restore-saved", "changed owner to bob")
 	expectEqual(t, "the array that hides the volume", volumes.Last(w.store.View()).Array, "")
 }
+
+// An admin can share a job's results again, but only its owner can share the files that berth collected.
+func TestRestoreKeepsCollectedResultsPrivate(t *testing.T) {
+	newTx := scratch(t)
+	present := newTx()
+	saved := newTx()
+	changeRow(present, instances, "i1", func(i *model.Instance) { i.ResultsAccess = model.ResultsMembers })
+	changeRow(saved, instances, "i1", func(i *model.Instance) {
+		i.ResultsAccess = model.ResultsMembers
+		i.SharesCollected = true
+	})
+
+	saved.restorer.reconcile(present.view())
+	expectEqual(t, "collected files are shared", saved.view().Instance("i1").SharesCollected, false)
+}
