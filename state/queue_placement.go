@@ -221,6 +221,7 @@ func (t placer) assign(
 	placed.PlaceReserved = false
 	placed.Blockers = nil
 	placed.RequiresLogin = t.cluster().RequiresLogin
+	placed.SharedSecrets = sharedSecretsOf(t, run)
 
 	// Count the run toward the monthly limit, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&placed)

@@ -180,6 +180,27 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 		Advise("To create it: `berth secret set %s`", name)
 }
 
+// sharedSecretsOf returns the names of the secrets that a run would take from its workspace rather than its owner.
+func sharedSecretsOf(in memdb.Reader, run *model.Run) (names []string) {
+	for _, r := range run.Spec.Secrets {
+		inst := instances.Get(in, "id", run.Instance)
+		if secrets.Get(in, "id", inst.Workspace, inst.Owner, r.Name) == nil {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// SecretForRun is like Secret, but a run that was placed with the workspace's secret keeps using it. That way,
+// SecretsOfRun can tell whether one of the owner's values may be in the run's log.
+func (v View) SecretForRun(inst *model.Instance, run *model.Run, name string) (*model.NamedSecret, error) {
+	shared := secrets.Get(v.txn, "id", inst.Workspace, "", name)
+	if shared != nil && slices.Contains(run.SharedSecrets, name) {
+		return shared, nil
+	}
+	return v.Secret(inst, name)
+}
+
 // Secrets returns a workspace's shared secrets followed by the user's own, each sorted by name.
 func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
 	visible := func(s *model.NamedSecret) bool { return s.Owner == "" || s.Owner == user }
@@ -193,10 +214,8 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 	given := map[string]model.SealedSecret{}
 	maps.Copy(given, inst.Secrets)
 	for _, r := range run.Spec.Secrets {
-		// A personal secret (one with an owner) must be unchanged since Run.Epoch.Index, the log index at which the run
-		// was placed.
-		s, err := v.Secret(inst, r.Name)
-		if err != nil || (s.Owner != "" && s.ModifyIndex > run.Epoch.Index) {
+		s, err := v.SecretForRun(inst, run, r.Name)
+		if err != nil || !isAsPlaced(s, run) {
 			return nil, model.Errorf(model.CodeDenied,
 				"can't redact this log: a secret was changed or deleted after the run started").
 				Advise("Only %s and workspace owners and admins can read it", inst.Owner)
@@ -204,4 +223,12 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 		given[r.Key()] = s.Value
 	}
 	return given, nil
+}
+
+// isAsPlaced reports whether s is still the secret that run was placed with. A shared secret can have a new value.
+func isAsPlaced(s *model.NamedSecret, run *model.Run) bool {
+	if s.Owner == "" {
+		return slices.Contains(run.SharedSecrets, s.Name) // otherwise, it replaces a deleted secret of the owner
+	}
+	return s.ModifyIndex <= run.Epoch.Index
 }

@@ -151,6 +151,23 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't redact")
 }
 
+// Once anna's secret is gone, its name leads to the workspace's, whose value isn't the one in her log.
+func TestSharedSecretDoesNotStandInForDeletedOne(t *testing.T) {
+	tier.Invariant(t)
+	r := newReaderRig(t)
+	decode[model.NamedSecret](t, r.request("PUT", "workspaces/default/secrets/HF", `{"value":"lab","shared":true}`), 200)
+	r.run("own", `"kind":"job","results_access":"members"`)
+	r.want(200, r.eve, "own/logs")
+
+	r.mustRequestAs(r.anna, "DELETE", "workspaces/default/secrets/HF", "")
+	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fown/logs", ""), 403, model.CodeDenied, "can't redact")
+
+	// A run that was placed with the workspace's secret keeps it, so a later one of anna's can't be in its log.
+	r.run("lab", `"kind":"job","results_access":"members"`)
+	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
+	r.want(200, r.eve, "lab/logs")
+}
+
 func TestReadersGetNoSecretsFromResults(t *testing.T) {
 	tier.Invariant(t)
 	r := newReaderRig(t)

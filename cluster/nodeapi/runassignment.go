@@ -86,7 +86,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		if a.RestartPolicy == nil {
 			return withoutCommand(a), nil
 		}
-		if err := s.openSecrets(&a, inst, view); err != nil {
+		if err := s.openSecrets(&a, inst, run, view); err != nil {
 			// A deleted secret rules out a restart, but it mustn't stop the running process.
 			return withoutCommand(a), nil
 		}
@@ -100,7 +100,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.InputsMiB = view.InputsMiB(run)
 	}
 
-	if err := s.openSecrets(&a, inst, view); err != nil {
+	if err := s.openSecrets(&a, inst, run, view); err != nil {
 		return a, err
 	}
 	if err := s.openLogin(&a, view); err != nil {
@@ -189,7 +189,7 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 
 // openSecrets decrypts the instance's secrets and adds them to the assignment: the run's API token, the template's
 // secret variables, and any named secrets that the run uses.
-func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
+func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, run *model.Run, view state.View) error {
 	needsToken := a.Spec.API != ""
 	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && !needsToken {
 		return nil
@@ -209,7 +209,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	}
 
 	for _, ref := range a.Spec.Secrets {
-		found, err := view.Secret(inst, ref.Name)
+		found, err := view.SecretForRun(inst, run, ref.Name)
 		if err != nil {
 			return err
 		}
