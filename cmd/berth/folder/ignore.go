@@ -34,6 +34,7 @@ type ignoreRules struct {
 	env          local.Env
 	berthIgnore  *gitignore.Matcher     // rules from all .berthignore files
 	localIgnore  *gitignore.Matcher     // rules from the .berthignore files that can't have come from a commit
+	inclusions   []inclusion            // the "!" patterns of all .berthignore files that reach into a directory
 	repositories map[string]*repository // maps each directory visited so far to its repository
 	ignoresCase  bool
 	home         string   // the user's home directory, if it's part of the upload
@@ -179,7 +180,12 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	}
 
 	r.err = cmp.Or(r.err, err)
-	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
+
+	patterns := r.fold(string(text))
+	m.AddPatterns([]byte(patterns), r.key(scope))
+	if m == r.berthIgnore {
+		r.inclusions = append(r.inclusions, findInclusions(patterns, r.key(scope))...)
+	}
 }
 
 // isIgnored reports whether a file is left out of the upload, by the numbered rules at ignoreRules. It must be called
@@ -200,7 +206,7 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	repo := r.repositories[filepath.Dir(file)]
 	tracked := repo.tracked[r.key(file)]
 	includedByBerth := berthRule.Matched // a pattern that matches but doesn't ignore starts with "!"
-	included := includedByBerth || tracked
+	included := includedByBerth || tracked || (isDir && r.leadsToInclusion(file))
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		r.warnOfUnreadableIndex(repo)
 		return true
