@@ -18,7 +18,7 @@ const dockerManifest = "manifest.json"
 
 // dockerFile matches the names of config and layer files in archives from Docker, and from the other tools that write
 // its format: podman, crane, kaniko, jib, Bazel and Nix.
-var dockerFile = regexp.MustCompile(`^(config\.json|(sha256:)?[0-9a-f]{64}(\.json|\.tar|\.tar\.gz|/layer\.tar)?)$`)
+var dockerFile = regexp.MustCompile(`^(config\.json|layer\.tar|(sha256:)?[0-9a-f]{64}(\.json|\.tar|\.tar\.gz|/layer\.tar)?)$`)
 
 // oldDockerFile matches documents that only versions of Docker before 1.10 read.
 var oldDockerFile = regexp.MustCompile(`^(repositories|[0-9a-f]{64}/(json|VERSION))$`)
