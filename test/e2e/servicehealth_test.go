@@ -22,7 +22,7 @@ func TestModelDetailsOfARealServer(t *testing.T) {
 	l.importModelServer()
 
 	l.runWithShare("train", "berth up tiny --serve 8000 --models tiny --health-path /health --access web=members "+
-		"--gpus 1 --storage 256MiB --image vllm/vllm-openai -- "+qwen, yielding)
+		"--gpus 1 --storage 256MiB --image "+documentedImage(t, "vllm/vllm-openai")+" -- "+qwen, yielding)
 	l.wantFromClient("python chat.py tiny 1", streamedReply)
 	l.putToSleep("tiny")
 
