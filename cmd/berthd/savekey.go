@@ -25,7 +25,7 @@ berth status. Run this as root on a server while berthd is running.
 
 Store the key outside the cluster and its bucket, e.g. in a password manager. It
 decrypts all backups and secrets. It never changes, so you only need to save it once.`,
-		Example: "  berthd save-key /mnt/usb/secret.key\n  ssh root@gpu-1 berthd save-key - >secret.key",
+		Example: "  berthd save-key /mnt/usb/secret.key\n  (umask 077; ssh root@gpu-1 berthd save-key - >secret.key)",
 	}
 
 	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) error {
