@@ -11,15 +11,19 @@ import (
 	"time"
 )
 
-// bench is to a step what testing.T is to a test. Steps don't return errors: check, must and expect abort them, and may
-// only be called from the step's goroutine.
+// bench is to a step what testing.T is to a test. Steps don't return errors: check, must and expect abort them, and
+// may only be called from the step's goroutine.
 type bench struct {
 	ctx      context.Context
 	dir      string // deleted after the step
 	results  []result
 	cleanups []func(context.Context) error
+
+	// thinVolumes is set if the step's nodes don't reserve disk space for volumes. See needVolumes.
+	thinVolumes bool
 }
 
+// failure is the panic that aborts a step.
 type failure struct{ error }
 
 func check(err error) {
@@ -40,6 +44,7 @@ func expect[T comparable](what string, got, want T) {
 	}
 }
 
+// runBench runs a step and then its cleanups, and returns the error that aborted the step.
 func runBench(ctx context.Context, measure func(*bench)) (err error) {
 	b := &bench{ctx: ctx}
 	defer func() {
@@ -50,10 +55,12 @@ func runBench(ctx context.Context, measure func(*bench)) (err error) {
 		default:
 			err = fmt.Errorf("%v\n%s", p, debug.Stack())
 		}
+
 		for _, cleanup := range slices.Backward(b.cleanups) {
 			err = errors.Join(err, cleanup(context.WithoutCancel(ctx)))
 		}
 	}()
+
 	b.dir = must(os.MkdirTemp("", "berth-bench"))
 	b.cleanup(func(context.Context) error { return os.RemoveAll(b.dir) })
 	measure(b)
@@ -76,14 +83,17 @@ type sampler func() float64
 func (b *bench) interleave(rounds int, sides ...sampler) []samples {
 	all := make([]samples, len(sides))
 	for round := range sized(rounds, 1) {
-		for i := range sides {
+		for turn := range sides {
+			side := turn
 			if round%2 == 1 {
-				i = len(sides) - 1 - i
+				side = len(sides) - 1 - turn
 			}
-			if sides[i] != nil {
-				b.settle()
-				all[i] = append(all[i], sides[i]())
+			if sides[side] == nil {
+				continue
 			}
+
+			b.settle()
+			all[side] = append(all[side], sides[side]())
 		}
 	}
 	return all
@@ -109,24 +119,34 @@ func machineBusyTime() time.Duration {
 }
 
 // machineTimes returns how long all CPUs together have worked, and waited for a disk.
-func machineTimes() (time.Duration, time.Duration) {
+func machineTimes() (working, waiting time.Duration) {
 	var user, nice, system, idle, disk time.Duration
 	must(fmt.Sscanf(readFile("/proc/stat"), "cpu %d %d %d %d %d", &user, &nice, &system, &idle, &disk))
-	const tick = 10 * time.Millisecond
+
+	const tick = 10 * time.Millisecond // the unit of /proc/stat
 	return (user + nice + system) * tick, disk * tick
 }
 
 // await polls a condition. The pause grows with the wait, so it adds at most 2% to a time, and little load.
-func (b *bench) await(what string, isDone func() bool) {
-	for began := time.Now(); !isDone(); time.Sleep(min(time.Millisecond+time.Since(began)/50, 50*time.Millisecond)) {
+func (b *bench) await(what string, done func() bool) {
+	const (
+		timeout  = 4 * time.Minute
+		minPause = time.Millisecond
+		maxPause = 50 * time.Millisecond
+	)
+
+	began := time.Now()
+	for !done() {
 		check(b.ctx.Err())
-		if time.Since(began) > 4*time.Minute {
+		waited := time.Since(began)
+		if waited > timeout {
 			check(fmt.Errorf("timed out waiting for %s", what))
 		}
+		time.Sleep(min(minPause+waited/50, maxPause))
 	}
 }
 
-// timeOf returns seconds.
+// timeOf returns how many seconds work takes.
 func timeOf(work func()) float64 {
 	began := time.Now()
 	work()
@@ -135,6 +155,7 @@ func timeOf(work func()) float64 {
 
 func readFile(path string) string { return string(must(os.ReadFile(path))) }
 
+// writeFile creates a file and its directories, and returns its path.
 func writeFile(path, text string) string {
 	check(os.MkdirAll(filepath.Dir(path), 0o755))
 	check(os.WriteFile(path, []byte(text), 0o644))

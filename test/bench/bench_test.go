@@ -8,7 +8,10 @@ import (
 func TestFailedVerificationAbortsStepAndCleansUp(t *testing.T) {
 	clean := false
 	err := runBench(t.Context(), func(b *bench) {
-		b.cleanup(func(context.Context) error { clean = true; return nil })
+		b.cleanup(func(context.Context) error {
+			clean = true
+			return nil
+		})
 		expect("results", 199, 200)
 		t.Error("the step continued")
 	})

@@ -34,19 +34,28 @@ func (b *bench) timeOutput(cmd *exec.Cmd, want string) float64 {
 // background runs a command until kill is called or the step ends.
 func (b *bench) background(cmd *exec.Cmd) (kill func()) {
 	check(cmd.Start())
-	kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	b.cleanup(func(context.Context) error { kill(); return nil })
+	kill = sync.OnceFunc(func() {
+		_ = cmd.Process.Kill() // fails if the process has exited
+		_ = cmd.Wait()         // reports the signal
+	})
+	b.cleanup(func(context.Context) error {
+		kill()
+		return nil
+	})
 	return kill
 }
 
 // remoteSampler starts a program that prints "ready", and then answers each line of input with a time in nanoseconds.
 func (b *bench) remoteSampler(cmd *exec.Cmd, request string) sampler {
-	in, out := must(cmd.StdinPipe()), bufio.NewReader(must(cmd.StdoutPipe()))
+	in := must(cmd.StdinPipe())
+	out := bufio.NewReader(must(cmd.StdoutPipe()))
 	cmd.Stderr = os.Stderr
 	b.background(cmd)
 	expect("first line", must(out.ReadString('\n')), "ready\n")
-	return func() (nanoseconds float64) {
+
+	return func() float64 {
 		must(io.WriteString(in, request+"\n"))
+		var nanoseconds float64
 		must(fmt.Fscanln(out, &nanoseconds))
 		return nanoseconds / 1e9
 	}

@@ -25,8 +25,8 @@ const (
 type fleet struct {
 	b       *bench
 	servers []*cluster.Cluster
-	workers []string
-	created int
+	workers []string // node IDs
+	created int      // how many instances newInstance has named
 }
 
 // bootID is the machine's, so that a fleet can stand in for real nodes.
@@ -39,31 +39,51 @@ func stampNow() model.BootTimestamp {
 func (b *bench) startFleet(servers, workers int) *fleet {
 	f := &fleet{b: b, servers: b.startServers(servers)}
 	gpus := must(gpusim.Parse(fmt.Sprint("A100-SXM4-80GB:", workerGPUs)))
+
 	var reports []model.Report
 	for n := range workers {
 		id := fmt.Sprintf("01980000-0000-7000-8000-%012d", n)
 		f.workers = append(f.workers, id)
+
+		devices := must(gpusim.New(id, gpus).Inventory(b.ctx))
 		reports = append(reports, model.Report{
-			Node: id, Devices: new(must(gpusim.New(id, gpus).Inventory(b.ctx))), Ready: &model.Readiness{Ready: true},
-			Images: &[]model.NodeImage{{Reference: fleetImage, Digest: "sha256:" + strings.Repeat("1", 64)}},
-			Facts: &model.NodeFacts{Name: fmt.Sprint("worker-", n), BootID: bootID, GPUSource: "simulated",
-				CPUMilli: 256_000, MemoryMiB: 1 << 20, StorageMiB: 1 << 24},
+			Node:    id,
+			Devices: &devices,
+			Ready:   &model.Readiness{Ready: true},
+			Images:  &[]model.NodeImage{{Reference: fleetImage, Digest: "sha256:" + strings.Repeat("1", 64)}},
+			Facts: &model.NodeFacts{
+				Name:       fmt.Sprint("worker-", n),
+				BootID:     bootID,
+				GPUSource:  "simulated",
+				CPUMilli:   256_000,
+				MemoryMiB:  1 << 20,
+				StorageMiB: 1 << 24,
+			},
 		})
 	}
+
 	f.send(reports)
 	b.goUntilCleanup(f.sendHeartbeats)
 	return f
 }
 
-// leader returns any server during an election.
+// leader returns the leading server, or any server during an election.
 func (f *fleet) leader() *cluster.Cluster {
-	return f.servers[max(0, slices.IndexFunc(f.servers, func(s *cluster.Cluster) bool { return s.Status().Role == "leader" }))]
+	for _, server := range f.servers {
+		if server.Status().Role == "leader" {
+			return server
+		}
+	}
+	return f.servers[0]
 }
 
+// send delivers reports in parallel.
 func (f *fleet) send(reports []model.Report) {
+	// All reports get the same stamp. Otherwise, the state would ignore parts of one that another has overtaken.
+	stamp := stampNow()
+
 	var work errgroup.Group
 	work.SetLimit(64)
-	stamp := stampNow() // the same for all, or the state ignores parts of a report that another has overtaken
 	for _, report := range reports {
 		report.Stamp = stamp
 		work.Go(func() error { return f.leader().AgentServer(report.Node).Report(f.b.ctx, report) })
@@ -71,45 +91,80 @@ func (f *fleet) send(reports []model.Report) {
 	check(work.Wait())
 }
 
+// proposeAll proposes commands in parallel.
+func (f *fleet) proposeAll(commands []state.Command, by state.Caller) {
+	var work errgroup.Group
+	for _, cmd := range commands {
+		work.Go(func() error {
+			_, err := f.leader().Propose(f.b.ctx, cmd, by)
+			return err
+		})
+	}
+	check(work.Wait())
+}
+
+// sendHeartbeats spreads the workers' heartbeats evenly over their interval, until ctx is done.
 func (f *fleet) sendHeartbeats(ctx context.Context) error {
 	ticks := time.Tick(model.HeartbeatInterval / time.Duration(len(f.workers)))
 	for n := 0; ctx.Err() == nil; n++ {
 		id := f.workers[n%len(f.workers)]
-		_ = f.leader().AgentServer(id).Heartbeat(ctx, model.Heartbeat{Node: id, Stamp: stampNow()}) // the next one replaces it
+		heartbeat := model.Heartbeat{Node: id, Stamp: stampNow()}
+		_ = f.leader().AgentServer(id).Heartbeat(ctx, heartbeat) // the next one replaces a lost one
 		<-ticks
 	}
 	return nil
 }
 
+// newInstance returns the command that starts an instance with a new name. Its volume never exists on a disk.
 func (f *fleet) newInstance(gpus int) *state.CreateInstance {
 	f.created++
 	return &state.CreateInstance{
-		Workspace: "lab", Name: fmt.Sprint("bench-", f.created), Template: model.TemplateRef{Name: "bench"}, Kind: model.KindInteractive,
+		Workspace: "lab",
+		Name:      fmt.Sprint("bench-", f.created),
+		Template:  model.TemplateRef{Name: "bench"},
+		Kind:      model.KindInteractive,
 		Resources: model.Resources{GPUCount: gpus, CPUMilli: 1000, MemoryMiB: 512, StorageMiB: 64},
-		Spec:      model.RunSpec{Image: fleetImage, ImageDigest: "sha256:1", Command: []string{"/bin/stamp"}, StopGrace: 5, Stoppable: true},
-		Start:     true,
+		Spec: model.RunSpec{
+			Image:       fleetImage,
+			ImageDigest: "sha256:1",
+			Command:     []string{"/bin/stamp"},
+			StopGrace:   5,
+			Stoppable:   true,
+		},
+		Start: true,
 	}
 }
 
-// endRuns has the workers report the end of some runs, and returns how many.
-func (f *fleet) endRuns(phase model.Phase, reason string, isSelected func(*model.Run) bool) (count int) {
+// endRuns has the workers report the end of the selected runs, and returns how many those are.
+func (f *fleet) endRuns(phase model.Phase, reason string, selected func(*model.Run) bool) int {
 	view := f.leader().View()
-	var reports []model.Report
-	for _, id := range f.workers {
-		for runs := range slices.Chunk(slices.Collect(memdb.Filter(view.NodeRuns(id), isSelected)), model.MaxReportChanges) {
-			report := model.Report{Node: id}
-			for _, run := range runs {
-				report.Runs = append(report.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason})
-				if run.Volume != "" {
-					report.Volumes = append(report.Volumes, model.VolumeReport{ID: view.Volume(run.Volume).FileID(), OnDisk: true, IdleMiB: 1})
-				}
-				for _, d := range run.Devices {
-					report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
-				}
-			}
-			reports, count = append(reports, report), count+len(runs)
+	addEnd := func(report *model.Report, run *model.Run) {
+		report.Runs = append(report.Runs, model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason})
+		if run.Volume != "" {
+			volume := model.VolumeReport{ID: view.Volume(run.Volume).FileID(), OnDisk: true, IdleMiB: 1}
+			report.Volumes = append(report.Volumes, volume)
+		}
+		for _, device := range run.Devices {
+			release := model.DeviceRelease{Device: device.UUID, Run: run.ID, Epoch: run.Epoch}
+			report.Released = append(report.Released, release)
 		}
 	}
+
+	count := 0
+	var reports []model.Report
+	for _, id := range f.workers {
+		runs := slices.Collect(memdb.Filter(view.NodeRuns(id), selected))
+		count += len(runs)
+
+		for chunk := range slices.Chunk(runs, model.MaxReportChanges) {
+			report := model.Report{Node: id}
+			for _, run := range chunk {
+				addEnd(&report, run)
+			}
+			reports = append(reports, report)
+		}
+	}
+
 	f.send(reports)
 	return count
 }

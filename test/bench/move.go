@@ -11,49 +11,63 @@ import (
 	"berth/runtime"
 )
 
-var volumeMiB = sized(1024, 64)
+const moveMbit = 1000
 
-// measureMove moves a stopped instance's volume back and forth between two workers on 1 Gbit/s links. rsync sends the
-// volume's image file to a daemon on the other worker, without encryption.
+// movedMiB is the size of the files in the volume.
+var movedMiB = sized(1024, 64)
+
+// measureMove moves a stopped instance's volume back and forth between two workers. rsync sends the volume's image file
+// to the other worker.
 func measureMove(b *bench) {
 	rack, nodes := b.startCluster(3, 1)
 	server, source, target := nodes[0], nodes[1], nodes[2]
+	source.startRsyncDaemon()
+	target.startRsyncDaemon()
 	server.run("admin cluster set --backup-interval off")
+
+	// The volume is barely larger than its files, because rsync would spend its time reading the holes of a larger one.
+	storageMiB := movedMiB*9/8 + 256
+
+	// Cordons place the instance, because --on would keep it from moving.
 	server.run("admin node cordon", server.Name)
 	server.run("admin node cordon", target.Name)
-	// The volume is barely larger than its files, because rsync would spend its time reading the holes of a larger one.
-	server.run(fmt.Sprintf("up nb %s --storage %dMiB -- stamp serve", jobFlags, volumeMiB*9/8+256))
+	server.run(fmt.Sprintf("up nb %s --storage %dMiB -- stamp serve", jobFlags, storageMiB))
 	server.run("admin node uncordon", target.Name)
+
 	checksums := fillVolume(mountedVolume(source))
 	server.run("stop nb --wait")
-	check(rack.LimitSpeed(b.ctx, 1000))
-	config := writeFile(b.dir+"/rsyncd.conf", "reverse lookup = no\n[data]\nuid = 0\nread only = no\npath = "+b.dir+"\n")
-	for _, n := range nodes[1:] {
-		b.background(n.NetworkCommand(b.ctx, "rsync", "--daemon", "--no-detach", "--config", config))
-		b.await("rsync", func() bool { return n.NetworkCommand(b.ctx, "rsync", n.Address()+"::").Run() == nil })
-	}
-	images := func(n node) []string { return must(filepath.Glob(n.Data() + "/volumes/images/*.img")) }
-	times := b.interleave(3, func() float64 {
+	check(rack.LimitSpeed(b.ctx, moveMbit))
+
+	withBerth := func() float64 {
 		syscall.Sync()
 		took := timeOf(func() { server.run("volume move nb", target.Name) })
-		b.await("the old volume's removal", func() bool { return len(images(source)) == 0 })
+		b.await("the old volume's removal", func() bool { return len(volumeImages(source)) == 0 })
 		source, target = target, source
 		return took
-	}, func() float64 {
-		expect("volumes on the source", len(images(source)), 1)
+	}
+	withRsync := func() float64 {
+		images := volumeImages(source)
+		expect("volumes on the source", len(images), 1)
 		syscall.Sync()
-		took := b.timeOutput(source.NetworkCommand(b.ctx, "rsync", "-S", "--fsync", images(source)[0], target.Address()+"::data/copy"), "")
-		check(os.Remove(b.dir + "/copy"))
-		return took
-	})
+		return source.timeRsync(images[0], target, "--sparse")
+	}
+	times := b.interleave(3, withBerth, withRsync)
+
 	server.run("start nb --wait")
 	dir := mountedVolume(source)
 	for name, want := range checksums {
-		expect("checksum of "+name, crc32.ChecksumIEEE(must(os.ReadFile(filepath.Join(dir, name)))), want)
+		content := must(os.ReadFile(filepath.Join(dir, name)))
+		expect("checksum of "+name, crc32.ChecksumIEEE(content), want)
 	}
 	b.record("move", times[0], times[1])
 }
 
+// volumeImages returns the image files of a node's volumes.
+func volumeImages(n node) []string {
+	return must(filepath.Glob(filepath.Join(n.Data(), "volumes", "images", "*.img")))
+}
+
+// mountedVolume returns the directory with the files of a node's only mounted volume.
 func mountedVolume(n node) string {
 	dirs := must(filepath.Glob(filepath.Join(n.Data(), "volumes", "*", "*", runtime.DiskData)))
 	expect("mounted volumes", len(dirs), 1)
@@ -62,7 +76,8 @@ func mountedVolume(n node) string {
 
 // fillVolume writes a few large and many small files that can't be compressed, and returns their checksums by name.
 func fillVolume(dir string) map[string]uint32 {
-	random, checksums := rand.NewChaCha8([32]byte{}), map[string]uint32{}
+	random := rand.NewChaCha8([32]byte{})
+	checksums := map[string]uint32{}
 	write := func(prefix string, count, size int) {
 		data := make([]byte, size)
 		for i := range count {
@@ -72,7 +87,10 @@ func fillVolume(dir string) map[string]uint32 {
 			checksums[name] = crc32.ChecksumIEEE(data)
 		}
 	}
-	write("model", volumeMiB/64, 60<<20)
-	write("package", 4*volumeMiB, 16<<10)
+
+	// Every 64 MiB consist of one large file and 4 MiB of small ones.
+	parts := movedMiB / 64
+	write("model", parts, 60<<20)
+	write("package", parts*256, 16<<10)
 	return checksums
 }

@@ -79,12 +79,14 @@ type nomadAgent struct {
 // startNomad starts or restarts one of the servers, and doesn't wait for it.
 func startNomad(n node, bin string, servers []node, moreConfig string) nomadAgent {
 	command, dir := n.hostPeer(bin)
-	config := writeFile(dir+"/nomad.hcl", fmt.Sprintf(nomadConfig, n.Name, dir+"/nomad", n.Address())+moreConfig)
-	args := []string{"nomad", "agent", "-server", "-config", config, fmt.Sprint("-bootstrap-expect=", len(servers))}
+	config := fmt.Sprintf(nomadConfig, n.Name, dir+"/nomad", n.Address()) + moreConfig
+	configFile := writeFile(dir+"/nomad.hcl", config)
+
+	args := []string{"nomad", "agent", "-server", "-config", configFile, fmt.Sprint("-bootstrap-expect=", len(servers))}
 	for _, s := range servers {
 		args = append(args, "-join", s.Address())
 	}
-	return nomadAgent{command, n.b.background(command(args...))}
+	return nomadAgent{command: command, kill: n.b.background(command(args...))}
 }
 
 // get returns the response of Nomad's API, or "" after an error.
@@ -93,39 +95,53 @@ func (a nomadAgent) get(path string) string {
 	return string(text)
 }
 
+// nomadSweep returns nil if Nomad can't be installed.
 func nomadSweep(n node) sampler {
-	b, bin := n.b, n.b.installNomad()
+	b := n.b
+	bin := b.installNomad()
 	if bin == "" {
 		return nil
 	}
-	if len(nomadCgroups()) == 0 { // otherwise, they belong to another Nomad
-		b.cleanup(func(context.Context) error {
-			for _, dir := range slices.Backward(nomadCgroups()) {
-				_ = os.Remove(dir) // fails if an interrupted job still runs
-			}
-			return nil
-		})
+
+	// Cgroups that already exist belong to another Nomad, so they must stay.
+	if len(nomadCgroups()) == 0 {
+		b.cleanup(removeNomadCgroups)
 	}
-	agent, round := startNomad(n, bin, []node{n}, fmt.Sprintf(nomadClientConfig, sweepGPUs)), 0
+	agent := startNomad(n, bin, []node{n}, fmt.Sprintf(nomadClientConfig, sweepGPUs))
 	b.await("Nomad's node", func() bool { return strings.Contains(agent.get("nodes"), `"Status":"ready"`) })
+
+	round := 0
 	return func() float64 {
 		round++
 		took := b.timePeerSweep("NOMAD_ALLOC_INDEX", func(script string) {
-			b.output(agent.command("nomad", "job", "run", "-detach", writeFile(b.dir+"/job.hcl", fmt.Sprintf(nomadJob, round, sweepJobs, script))))
+			jobFile := writeFile(b.dir+"/job.hcl", fmt.Sprintf(nomadJob, round, sweepJobs, script))
+			b.output(agent.command("nomad", "job", "run", "-detach", jobFile))
 		})
-		b.await("Nomad's job to finish", func() bool { return strings.Contains(agent.get(fmt.Sprint("job/sweep", round)), `"Status":"dead"`) })
+		b.await("Nomad's job to finish", func() bool {
+			return strings.Contains(agent.get(fmt.Sprint("job/sweep", round)), `"Status":"dead"`)
+		})
+
 		// Each finished job leaves two mounts, which would slow down runc in berth's next sample.
 		b.await("Nomad to delete its jobs", func() bool {
 			b.output(agent.command("nomad", "system", "gc"))
 			agent.get("client/gc")
-			return !strings.Contains(b.output(agent.command("cat", "/proc/self/mounts")), "/nomad/alloc/")
+			mounts := b.output(agent.command("cat", "/proc/self/mounts"))
+			return !strings.Contains(mounts, "/nomad/alloc/")
 		})
 		return took
 	}
 }
 
+func removeNomadCgroups(context.Context) error {
+	for _, dir := range slices.Backward(nomadCgroups()) {
+		_ = os.Remove(dir) // fails if an interrupted job still runs
+	}
+	return nil
+}
+
 // nomadCgroups returns parents before their children, for cgroups v1 and v2.
-func nomadCgroups() (paths []string) {
+func nomadCgroups() []string {
+	var paths []string
 	for _, pattern := range []string{"*/nomad", "*/nomad/*", "nomad.slice", "nomad.slice/*"} {
 		found, _ := filepath.Glob("/sys/fs/cgroup/" + pattern) // the pattern is valid
 		paths = append(paths, found...)

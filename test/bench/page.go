@@ -35,9 +35,10 @@ func writePage(all []measurement) error {
 // fillPage replaces the generated sections of the page, and keeps the prose around them.
 func fillPage(page string, all []measurement) (string, error) {
 	for section, text := range map[string]string{
-		"main":    formatResults(inTable(all, mainTable)),
-		"scale":   formatResults(inTable(all, scaleTable)),
-		"methods": formatMethods(all),
+		"main":         formatResults(inTable(all, mainTable)),
+		"scale":        formatResults(inTable(all, scaleTable)),
+		"environments": formatResults(inTable(all, environmentsTable)),
+		"methods":      formatMethods(all),
 	} {
 		begin := "<!-- make bench: " + section + " -->\n"
 		const end = "<!-- make bench: end -->\n"

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -36,73 +35,103 @@ imports = []
   max_concurrent_unpacks = %[2]d
 `
 
+// measurePull pulls the same image with berth, and with a containerd of its own on the same node.
 func measurePull(b *bench) {
 	rack, nodes := b.newRack(1, 1)
-	n, registry := nodes[0], must(rack.ServeRegistry(b.ctx, largeImage(), 0))
+	n := nodes[0]
+	registry := must(rack.ServeRegistry(b.ctx, largeImage(), 0))
 	check(rack.FormCluster(b.ctx, 1))
 	check(rack.WaitNodes(b.ctx, 1))
-	config := writeFile(b.dir+"/containerd.toml", fmt.Sprintf(containerdConfig, b.dir, min(8, max(2, goruntime.NumCPU())+1)))
-	b.background(n.NetworkCommand(b.ctx, "containerd", "--config", config))
-	ctr := func(args ...string) *exec.Cmd {
-		return b.command("ctr", append([]string{"-a", b.dir + "/socket"}, args...)...)
-	}
-	b.await("containerd", func() bool { return ctr("version").Run() == nil })
-	timePull := func(dir string, pull, remove *exec.Cmd) float64 {
-		unpacked := func() int { return len(must(filepath.Glob(dir + "/root/*/snapshots/*/fs/layer-*"))) }
+	ctr := startPlainContainerd(n)
+
+	timePull := func(containerdDir string, pull, remove *exec.Cmd) float64 {
+		unpacked := func() int { return len(must(filepath.Glob(containerdDir + "/root/*/snapshots/*/fs/layer-*"))) }
+
 		syscall.Sync()
-		before := registry.Sent()
+		sentBefore := registry.Sent()
 		took := timeOf(func() { b.output(pull) })
-		expect("the whole image was downloaded", registry.Sent()-before >= registry.Size, true)
+		expect("the whole image was downloaded", registry.Sent()-sentBefore >= registry.Size, true)
 		expect("unpacked layers", unpacked(), len(pulledLayers))
+
 		b.output(remove)
 		b.await("the image's removal", func() bool { return unpacked() == 0 })
 		return took
 	}
+
 	image := registry.Reference
-	times := b.interleave(5, func() float64 {
+	withBerth := func() float64 {
 		return timePull(n.Data()+"/containerd", n.berth("image pull", image), n.berth("image rm", image))
-	}, func() float64 {
+	}
+	withCtr := func() float64 {
 		return timePull(b.dir, ctr("images", "pull", "--plain-http", image), ctr("images", "rm", "--sync", image))
-	})
+	}
+	times := b.interleave(5, withBerth, withCtr)
 	b.record("pull", times[0], times[1])
+}
+
+// startPlainContainerd starts a containerd in the step's directory, and returns its client.
+func startPlainContainerd(n node) peerCommand {
+	b := n.b
+	unpacks := min(8, max(2, goruntime.NumCPU())+1) // as in berthd
+	config := writeFile(b.dir+"/containerd.toml", fmt.Sprintf(containerdConfig, b.dir, unpacks))
+	b.background(n.NetworkCommand(b.ctx, "containerd", "--config", config))
+
+	ctr := func(args ...string) *exec.Cmd {
+		return b.command("ctr", append([]string{"-a", b.dir + "/socket"}, args...)...)
+	}
+	b.await("containerd", func() bool { return ctr("version").Run() == nil })
+	return ctr
 }
 
 // largeImage returns an OCI archive.
 func largeImage() io.Reader {
 	var archive bytes.Buffer
 	files := tar.NewWriter(&archive)
-	addBlob := func(kind string, blob []byte) ocispec.Descriptor {
-		d := ocispec.Descriptor{MediaType: kind, Digest: digest.FromBytes(blob), Size: int64(len(blob))}
-		addFile(files, "blobs/sha256/"+d.Digest.Encoded(), blob)
-		return d
+	addBlob := func(mediaType string, blob []byte) ocispec.Descriptor {
+		sum := digest.FromBytes(blob)
+		addFile(files, "blobs/sha256/"+sum.Encoded(), blob)
+		return ocispec.Descriptor{MediaType: mediaType, Digest: sum, Size: int64(len(blob))}
 	}
-	config := ocispec.Image{Platform: ocispec.Platform{OS: "linux", Architecture: goruntime.GOARCH}, RootFS: ocispec.RootFS{Type: "layers"}}
+
+	config := ocispec.Image{
+		Platform: ocispec.Platform{OS: "linux", Architecture: goruntime.GOARCH},
+		RootFS:   ocispec.RootFS{Type: "layers"},
+	}
 	manifest := ocispec.Manifest{MediaType: ocispec.MediaTypeImageManifest}
+	manifest.SchemaVersion = 2
 	for i := range pulledLayers {
 		blob, diffID := largeLayer(i)
 		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, diffID)
 		manifest.Layers = append(manifest.Layers, addBlob(ocispec.MediaTypeImageLayerGzip, blob))
 	}
-	manifest.SchemaVersion, manifest.Config = 2, addBlob(ocispec.MediaTypeImageConfig, must(json.Marshal(config)))
-	index := ocispec.Index{Manifests: []ocispec.Descriptor{addBlob(manifest.MediaType, must(json.Marshal(manifest)))}}
+
+	manifest.Config = addBlob(ocispec.MediaTypeImageConfig, must(json.Marshal(config)))
+	manifestBlob := addBlob(manifest.MediaType, must(json.Marshal(manifest)))
+	index := ocispec.Index{Manifests: []ocispec.Descriptor{manifestBlob}}
 	addFile(files, "index.json", must(json.Marshal(index)))
 	check(files.Close())
 	return &archive
 }
 
-// largeLayer returns a compressed layer. Like binaries, its files shrink to about half.
+// largeLayer returns a compressed layer, and the digest of its uncompressed form.
 func largeLayer(number int) (blob []byte, diffID digest.Digest) {
 	var compressed bytes.Buffer
-	sum, zip := digest.SHA256.Digester(), must(gzip.NewWriterLevel(&compressed, gzip.BestSpeed))
+	zip := must(gzip.NewWriterLevel(&compressed, gzip.BestSpeed))
+	sum := digest.SHA256.Digester()
 	files := tar.NewWriter(io.MultiWriter(zip, sum.Hash()))
-	random, content := rand.New(rand.NewPCG(1, uint64(number))), make([]byte, 50<<10)
+
+	random := rand.New(rand.NewPCG(1, uint64(number)))
+	content := make([]byte, 50<<10)
 	for i := range pulledLayers[number] {
+		// Only 8 of every 16 bytes are random, so the files shrink to about half, like binaries.
 		for at := 0; at < len(content); at += 16 {
 			binary.LittleEndian.PutUint64(content[at:], random.Uint64())
 		}
 		addFile(files, fmt.Sprintf("layer-%d/%d/%d", number, i/100, i), content)
 	}
-	check(errors.Join(files.Close(), zip.Close()))
+
+	check(files.Close())
+	check(zip.Close())
 	return compressed.Bytes(), sum.Digest()
 }
 

@@ -12,7 +12,7 @@ type row struct {
 
 	what     string // the title, in Markdown
 	baseline string // what the ratio compares berth with, or empty if there is no ratio
-	method   string // how it's measured, in Markdown
+	method   string // how it's measured, in Markdown, or empty if the page's prose says so
 
 	// goal is the worst acceptable ratio of berth's median to the baseline's, or zero if the row has no goal.
 	goal float64
@@ -26,8 +26,9 @@ type row struct {
 type table int
 
 const (
-	mainTable  table = iota // compares berth with another tool or a physical limit
-	scaleTable              // compares berth with a constant or with itself
+	mainTable         table = iota // compares berth with another tool or a physical limit
+	scaleTable                     // compares berth with a constant or with itself
+	environmentsTable              // compares a setup's CPU time with the host's
 )
 
 // rows lists the rows in the page's order. A row appears there once a step has recorded it.
@@ -98,6 +99,14 @@ var rows = []row{
 		plotted:  true,
 	},
 	{
+		name:     "model-wake",
+		what:     "Wake a real model, up to its first token",
+		baseline: "llama-server on the host",
+		method: "From a chat request to the first token of SmolLM2-135M-Instruct (260 MB) on one CPU, " +
+			"next to starting the same server without a container. The weights are in the page cache.",
+		plotted: true,
+	},
+	{
 		name:     "pull",
 		what:     "Pull a 440 MiB image",
 		baseline: "containerd",
@@ -113,6 +122,26 @@ var rows = []row{
 			"next to `rsync -S --fsync` of the volume's image file.",
 		goal:    1.2,
 		plotted: true,
+	},
+	{
+		name:     "backup",
+		what:     "Back up a job that keeps saving",
+		baseline: "rsync",
+		method: "A job on a worker replaces a 256 MiB checkpoint every 5 seconds, faster than its 200 Mbit/s link " +
+			"can send. `berth volume backup` copies the whole volume, and `rsync --fsync` only the latest checkpoint.",
+		plotted: true,
+	},
+	{
+		name:     "backup-bytes",
+		what:     "Bytes sent for that backup",
+		baseline: "rsync",
+		method:   "All traffic on the worker's link, in both directions.",
+		unit:     byteCount,
+	},
+	{
+		name:   "backup-pause",
+		what:   "The job's longest pause in that backup",
+		method: "The job reads the clock every 2 ms.",
 	},
 	{
 		name:     "all-reduce",
@@ -167,6 +196,40 @@ var rows = []row{
 		goal:  0.9,
 		unit:  perSecond,
 		table: scaleTable,
+	},
+
+	{
+		name:     "env-first",
+		what:     "The first run",
+		baseline: "install on the host",
+		goal:     2.2,
+		table:    environmentsTable,
+	},
+	{
+		name:     "env-import",
+		what:     "A job that imports `torch`",
+		baseline: "import on the host",
+		goal:     1.3,
+		table:    environmentsTable,
+	},
+	{
+		name:     "env-file",
+		what:     "A new source file",
+		baseline: "install on the host",
+		table:    environmentsTable,
+	},
+	{
+		name:     "env-package",
+		what:     "One more small package",
+		baseline: "install on the host",
+		goal:     0.2,
+		table:    environmentsTable,
+	},
+	{
+		name:     "env-retry",
+		what:     "A retry after the last command failed",
+		baseline: "install on the host",
+		table:    environmentsTable,
 	},
 }
 

@@ -30,21 +30,26 @@ NodeName=node NodeAddr=%[3]s CPUs=%[2]d
 PartitionName=all Nodes=node Default=YES
 `
 
+var slurmPackages = []string{"slurmctld", "slurmd", "slurm-client", "slurm-wlm-basic-plugins", "libhwloc15"}
+
 // installSlurm unpacks Debian's packages, because installing them would start services. conda-forge's build can't load
 // its own plugins.
 func (b *bench) installSlurm(root string) error {
 	if _, err := os.Stat(root); err == nil {
 		return nil
 	}
-	packages, err := debian.Download(b.ctx, b.dir, "main", []string{"slurmctld", "slurmd", "slurm-client", "slurm-wlm-basic-plugins", "libhwloc15"})
+
+	packages, err := debian.Download(b.ctx, b.dir, "main", slurmPackages)
 	if err != nil {
 		return err
 	}
-	check(os.MkdirAll(root+".partial", 0o755))
+
+	partial := root + ".partial"
+	check(os.MkdirAll(partial, 0o755))
 	for _, file := range packages {
-		b.output(b.command("dpkg-deb", "--extract", file, root+".partial"))
+		b.output(b.command("dpkg-deb", "--extract", file, partial))
 	}
-	return os.Rename(root+".partial", root)
+	return os.Rename(partial, root)
 }
 
 // startSlurm returns nil if Slurm can't be installed.
@@ -54,15 +59,22 @@ func startSlurm(n node) peerCommand {
 		fmt.Fprintln(os.Stderr, "bench: skipping Slurm:", err)
 		return nil
 	}
-	plugins, config := must(filepath.Glob(root + "/usr/lib/*/slurm-wlm"))[0], n.b.dir+"/slurm.conf"
-	command, dir := n.hostPeer(root+"/usr/bin:"+root+"/usr/sbin", "SLURM_CONF="+config, "LD_LIBRARY_PATH="+plugins+":"+filepath.Dir(plugins))
+
+	b := n.b
+	plugins := must(filepath.Glob(root + "/usr/lib/*/slurm-wlm"))[0]
+	config := b.dir + "/slurm.conf"
+	command, dir := n.hostPeer(root+"/usr/bin:"+root+"/usr/sbin",
+		"SLURM_CONF="+config,
+		"LD_LIBRARY_PATH="+plugins+":"+filepath.Dir(plugins))
 	writeFile(config, fmt.Sprintf(slurmConfig, dir, sweepGPUs, n.Address(), plugins))
-	n.b.background(command("slurmctld-wlm", "-D"))
-	n.b.background(command("slurmd-wlm", "-D", "-N", "node", "-d", root+"/usr/sbin/slurmstepd-wlm"))
-	n.b.await("Slurm's node", func() bool { return n.b.output(command("sinfo", "--noheader", "--format=%t")) == "idle" })
+
+	b.background(command("slurmctld-wlm", "-D"))
+	b.background(command("slurmd-wlm", "-D", "-N", "node", "-d", root+"/usr/sbin/slurmstepd-wlm"))
+	b.await("Slurm's node", func() bool { return b.output(command("sinfo", "--noheader", "--format=%t")) == "idle" })
 	return command
 }
 
+// slurmSweep returns nil if Slurm can't be installed.
 func slurmSweep(n node) sampler {
 	slurm := startSlurm(n)
 	if slurm == nil {

@@ -27,14 +27,17 @@ var steps = []step{
 	{name: "instance", measure: measureInstance},
 	{name: "pull", measure: measurePull},
 	{name: "move", measure: measureMove},
+	{name: "backup", measure: measureBackup},
 	{name: "gang", measure: measureGang},
 	{name: "failover", measure: measureFailover},
 	{name: "lists", measure: measureLists},
 	{name: "throughput", measure: measureThroughput},
+	{name: "model", measure: measureModelWake, optional: true},
+	{name: "environments", measure: measureEnvironments, optional: true},
 }
 
 // stepTimeout leaves room for a first run's downloads and builds.
-const stepTimeout = 15 * time.Minute
+const stepTimeout = 30 * time.Minute
 
 func stepNames() []string {
 	var names []string
@@ -79,6 +82,9 @@ func (s step) runAndSave(ctx context.Context, dir string) error {
 		outcome.Origin = b.origin()
 		s.measure(b)
 		outcome.Results = b.results
+		if b.thinVolumes {
+			outcome.Origin += ", without reserving the volumes' disk space"
+		}
 	})
 	if err != nil {
 		return err

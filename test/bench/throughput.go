@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,11 +9,15 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"berth/cluster"
 	"berth/model"
 	"berth/state"
 )
 
-const baselineCommit = "001a950e"
+const (
+	baselineCommit = "001a950e"
+	burstClients   = 8
+)
 
 var burstStarts = sized(500, 50)
 
@@ -24,12 +29,16 @@ func measureThroughput(b *bench) {
 		timeBurst := b.remoteSampler(b.command(program, b.dir), strconv.Itoa(burstStarts))
 		baseline = func() float64 { return float64(burstStarts) / timeBurst() }
 	}
+
 	f := b.startFleet(3, sized(1000, 10))
-	rates := b.interleave(21, func() float64 {
+	everyRun := func(*model.Run) bool { return true }
+	current := func() float64 {
 		took := timeOf(f.startBurst)
-		expect("placed runs", f.endRuns(model.PhaseStopped, "stopped", func(*model.Run) bool { return true }), burstStarts)
+		expect("placed runs", f.endRuns(model.PhaseStopped, "stopped", everyRun), burstStarts)
 		return float64(burstStarts) / took
-	}, baseline)
+	}
+
+	rates := b.interleave(21, current, baseline)
 	b.record("throughput", rates[0], rates[1])
 }
 
@@ -42,28 +51,26 @@ func (b *bench) buildBaseline() string {
 	if b.command("git", "cat-file", "-e", baselineCommit).Run() != nil {
 		return ""
 	}
+
 	fmt.Fprintln(os.Stderr, "bench: building commit", baselineCommit)
 	b.output(b.command("bash", "test/bench/testdata/baseline.sh", baselineCommit, program))
 	return program
 }
 
-// startBurst has 8 clients create single-GPU instances. Each waits for a placement before its next request.
+// startBurst has several clients create single-GPU instances. Each waits for a placement before its next request.
 func (f *fleet) startBurst() {
 	requests := make(chan *state.CreateInstance, burstStarts)
 	for range burstStarts {
 		requests <- f.newInstance(1)
 	}
 	close(requests)
+
 	leader := f.leader()
 	clients, ctx := errgroup.WithContext(f.b.ctx)
-	for range 8 {
+	for range burstClients {
 		clients.Go(func() error {
 			for request := range requests {
-				created, err := leader.Propose(ctx, request, admin)
-				for view := leader.View(); err == nil && view.Run(created.Run).Phase == model.PhasePending; view = leader.View() {
-					err = view.Wait(ctx, state.TopicRuns)
-				}
-				if err != nil {
+				if err := startInstance(ctx, leader, request); err != nil {
 					return err
 				}
 			}
@@ -71,4 +78,22 @@ func (f *fleet) startBurst() {
 		})
 	}
 	check(clients.Wait())
+}
+
+// startInstance returns once the instance's run is assigned to a node.
+func startInstance(ctx context.Context, leader *cluster.Cluster, request *state.CreateInstance) error {
+	created, err := leader.Propose(ctx, request, admin)
+	if err != nil {
+		return err
+	}
+
+	for {
+		view := leader.View()
+		if view.Run(created.Run).Phase != model.PhasePending {
+			return nil
+		}
+		if err := view.Wait(ctx, state.TopicRuns); err != nil {
+			return err
+		}
+	}
 }

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"berth/internal/words"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/pypi"
 	"berth/test/support/tier"
@@ -48,36 +47,35 @@ const (
 )
 
 // TestPyTorchEnvironment measures what a setup costs with PyTorch's CUDA build, next to the same install on the host.
-// It prints the table in docs/performance.md. Like "make bench", it fails on counts, and only reports a missed goal.
+// It fails on counts, and only logs the times. "make bench STEPS=environments" puts them in docs/performance.md.
 //
 // It needs "make python-image", and downloads 3 GiB once.
 func TestPyTorchEnvironment(t *testing.T) {
 	tier.Full(t, "pytorch")
 	lab := newTorchLab(t) // not in parallel, because other tests would add to containerd's CPU time
-	defer func() { t.Log("\n" + lab.table) }()
 	install, hostImport := lab.measureHost()
 
 	lab.writeSetup()
 	first := lab.run("python -c 'import lab'")
-	lab.report("The first run", first, install, 2.2)
+	lab.report("env-first", first, install)
 	equal(t, "setups in the first run", first.setups, 1)
 	equal(t, "whether the first run downloaded PyTorch", first.downloaded > largeDownload, true)
 	wantSaveProgress(t, first.output)
 
 	jobImport := medianCost(func() cost { return lab.run("python -c 'import torch'") })
-	lab.report("A job that imports `torch`", jobImport, hostImport, 1.3)
+	lab.report("env-import", jobImport, hostImport)
 	equal(t, "setups for an unchanged project", jobImport.setups, 0)
 
 	lab.write("train/plot.py", "import lab.loss")
 	lab.write("train/src/lab/loss.py", "")
 	newFile := lab.run("python plot.py")
-	lab.report("A new source file", newFile, install, noGoal)
+	lab.report("env-file", newFile, install)
 	equal(t, "setups for a new source file", newFile.setups, 0)
 	equal(t, "bytes downloaded for a new source file", newFile.downloaded, 0)
 
 	lab.onHost("uv add --no-sync humanize")
 	update := lab.run("python -c 'import humanize'")
-	lab.report("One more small package", update, install, 0.2)
+	lab.report("env-package", update, install)
 	equal(t, "setups for a new package", update.setups, 1)
 	equal(t, "whether a new package needed only a small download", update.downloaded < smallDownload, true)
 
@@ -90,7 +88,7 @@ func TestPyTorchEnvironment(t *testing.T) {
 
 	lab.writeSetup(".venv/bin/python -c 'import lab'")
 	retry := lab.run("test -d .venv/lib/python3.14/site-packages/torch")
-	lab.report("A retry after the last command failed", retry, install, noGoal)
+	lab.report("env-retry", retry, install)
 	equal(t, "setups in the retry", retry.setups, 1)
 	equal(t, "whether the retry needed only a small download", retry.downloaded < smallDownload, true)
 }
@@ -101,7 +99,6 @@ type torchLab struct {
 	conda string // a copy of the image's /opt/conda, so that the host has the same uv and Python
 	index *pypi.Index
 	meter *testdaemon.CPUMeter
-	table string // the results so far, in Markdown
 }
 
 func newTorchLab(t *testing.T) *torchLab {
@@ -120,7 +117,6 @@ func newTorchLab(t *testing.T) *torchLab {
 	d.Run("image", "import", archive)
 
 	lab := &torchLab{person: &person{daemon: d}, conda: conda, index: index, meter: meter}
-	lab.table = "| What | berth | Host | Ratio | Goal | Setups | Downloaded |\n|---|--:|--:|--:|---|--:|--:|\n"
 	lab.newUser("anna")
 	return lab
 }
@@ -231,24 +227,9 @@ func medianCost(measure func() cost) cost {
 	return costs[len(costs)/2]
 }
 
-// noGoal is the goal of a row that's judged only by its counts.
-const noGoal = 0
-
-// report adds a row to the table. goal is the highest acceptable ratio of berth's CPU time to the host's.
-func (l *torchLab) report(what string, c cost, host time.Duration, goal float64) {
-	ratio := c.cpu.Seconds() / host.Seconds()
-
-	var verdict string
-	switch {
-	case goal == noGoal:
-	case ratio <= goal:
-		verdict = fmt.Sprintf("≤ %g, met", goal)
-	default:
-		verdict = fmt.Sprintf("≤ %g, **not met**", goal)
-	}
-
-	l.table += fmt.Sprintf("| %s | %.1f s | %.1f s | %.2f | %s | %d | %s |\n",
-		what, c.cpu.Seconds(), host.Seconds(), ratio, verdict, c.setups, words.Bytes(c.downloaded))
+// report logs the CPU times for a row in test/bench/rows.go. The benchmark parses this line.
+func (l *torchLab) report(row string, c cost, host time.Duration) {
+	l.T.Logf("row %s: berth %.3f s, host %.3f s", row, c.cpu.Seconds(), host.Seconds())
 }
 
 var saveProgress = regexp.MustCompile(`saving image \([^)]+ written\)`)

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -15,41 +14,22 @@ import (
 
 	"berth/model"
 	"berth/test/support/browser"
+	"berth/test/support/conda"
 	testdaemon "berth/test/support/daemon"
-	"berth/test/support/installed"
-	"berth/test/support/ports"
+	"berth/test/support/llama"
+	"berth/test/support/need"
 	"berth/test/support/tier"
 )
 
 // These tests run the commands in docs/recipes with real servers. They replace only the image, the model and the size
 // of the volume.
 
-const (
-	// smolLM is a real chat model of 260 MB. smolLMInOllama is its name in Ollama.
-	smolLM         = "HuggingFaceTB/SmolLM2-135M-Instruct"
-	smolLMInOllama = "smollm2:135m"
-)
-
-// smolLMDirectory returns a directory that has smolLM in two forms: Ollama's models directory in "ollama", and a GGUF
-// file at the model's name. Ollama does the conversion, because llama.cpp's converter needs PyTorch.
+// smolLMDirectory returns the result of llama.ModelDirectory.
 func smolLMDirectory(t *testing.T) string {
 	t.Helper()
-	path := webAppVenv(t) + "/bin:" + nativeAppPrefix(t) + "/bin:" + os.Getenv("PATH")
+	need.Programs(t, conda.Program)
 
-	download := func(dir string) error {
-		cmd := exec.CommandContext(t.Context(), "sh", "testdata/convert_model.sh", smolLM, smolLMInOllama, dir)
-		cmd.Env = append(os.Environ(), "PATH="+path, "HOME="+t.TempDir(), "OLLAMA_HOST="+ports.Reserve(t))
-
-		// An inherited timeout can be too large for the library's HTTP client.
-		cmd.Env = append(cmd.Env, "HF_HUB_ETAG_TIMEOUT=600")
-
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("download and convert %s: %w\n%s", smolLM, err, out)
-		}
-		return nil
-	}
-
-	dir, err := installed.Once(filepath.Join(buildDirectory, "models"), []string{smolLM, smolLMInOllama}, download)
+	dir, err := llama.ModelDirectory(t.Context(), buildDirectory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,10 +58,10 @@ func TestVLLMRecipe(t *testing.T) {
 	l.importImage(documentedImage(t, "vllm/vllm-openai"), map[string][]byte{}, "sh", "-c", server, "sh")
 
 	l.sh("train", "echo hf_example | "+documentedLine(t, recipe, "berth secret set"))
-	up := strings.NewReplacer(qwen, smolLM, "--storage 100GiB", smallVolume).
+	up := strings.NewReplacer(qwen, llama.Model, "--storage 100GiB", smallVolume).
 		Replace(documentedLine(t, recipe, "berth up"))
 	wantText(t, l.runWithShare("train", up, ""), "llm is running", "/models/v1")
-	l.wantCapital(l.origin+"/models/v1/chat/completions", smolLM)
+	l.wantCapital(l.origin+"/models/v1/chat/completions", llama.Model)
 
 	// The recipe ends with a variant for clients without a key.
 	const (
@@ -89,7 +69,7 @@ func TestVLLMRecipe(t *testing.T) {
 		publicRestart = "on-failure:3,on-gpu-fault"
 	)
 	wantText(t, string(l.read("../../"+recipe)), publicFlags, publicRestart)
-	up = strings.NewReplacer("up llm", "up open", "--serve 8000 --models "+smolLM, publicFlags,
+	up = strings.NewReplacer("up llm", "up open", "--serve 8000 --models "+llama.Model, publicFlags,
 		"on-gpu-fault", publicRestart).Replace(up)
 	l.runWithShare("train", up, "")
 
@@ -138,15 +118,15 @@ func TestOllamaRecipe(t *testing.T) {
 	before := checksums(t, models)
 
 	l.importImage(documentedImage(t, "ollama/ollama"), map[string][]byte{}, "ollama")
-	up := strings.ReplaceAll(documentedLine(t, recipe, "berth up"), "qwen3:8b", smolLMInOllama)
+	up := strings.ReplaceAll(documentedLine(t, recipe, "berth up"), "qwen3:8b", llama.ModelInOllama)
 	wantText(t, l.runWithShare("train", up, smallVolume), "ollama is running")
 
 	// Without OLLAMA_HOST, Ollama listens on the loopback address, and then trusts only localhost.
 	browse(t, l.openWebApp("ollama"), "open Ollama's page", browser.SeeText("Ollama is running"))
 	ownOrigin := "https://" + l.webAppURL("ollama").Host
 	api := l.origin + "/services/ollama/api"
-	l.wantCapital(ownOrigin+"/api/chat", smolLMInOllama, "Origin", ownOrigin)
-	l.wantCapital(api+"/chat", smolLMInOllama)
+	l.wantCapital(ownOrigin+"/api/chat", llama.ModelInOllama, "Origin", ownOrigin)
+	l.wantCapital(api+"/chat", llama.ModelInOllama)
 
 	status, _ := l.send("GET", ownOrigin+"/api/tags", "", "Origin", "http://localhost:11434")
 	equal(t, "the status for a page on the visitor's machine", status, http.StatusForbidden)
@@ -165,15 +145,15 @@ func TestOllamaRecipe(t *testing.T) {
 		{"POST", fmt.Sprintf("/blobs/sha256:%x", sha256.Sum256([]byte("junk"))), "junk", readOnly},
 	}
 	for _, attack := range attacks {
-		body := strings.ReplaceAll(attack.body, "MODEL", smolLMInOllama)
+		body := strings.ReplaceAll(attack.body, "MODEL", llama.ModelInOllama)
 		if _, reply := l.send(attack.method, api+attack.path, body); !strings.Contains(reply, attack.want) {
 			t.Errorf("%s %s: want %q, got %s", attack.path, body, attack.want, reply)
 		}
 	}
 
 	equal(t, "the models after the attacks", checksums(t, models), before)
-	l.wantCapital(l.origin+"/models/v1/chat/completions", smolLMInOllama)
-	l.sh("train", "berth set ollama --models "+smolLMInOllama+",gemma3:4b")
+	l.wantCapital(l.origin+"/models/v1/chat/completions", llama.ModelInOllama)
+	l.sh("train", "berth set ollama --models "+llama.ModelInOllama+",gemma3:4b")
 }
 
 func TestMLflowRecipe(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"berth/model"
 	"berth/test/support/conda"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/llama"
 	"berth/test/support/need"
 	"berth/test/support/ociarchive"
 	"berth/test/support/ports"
@@ -51,7 +53,7 @@ func newServiceLab(t *testing.T) *serviceLab {
 
 func modelServerPrefix(t *testing.T) string {
 	t.Helper()
-	return condaPrefix(t, conda.FallbackPython, "llama.cpp=*=cpu*", "gguf", "openai", "optuna", "nodejs=26")
+	return condaPrefix(t, conda.FallbackPython, llama.ServerPackage, "gguf", "openai", "optuna", "nodejs=26")
 }
 
 func condaPrefix(t *testing.T, packages ...string) string {
@@ -116,12 +118,12 @@ func absoluteBuildDirectory(t *testing.T) string {
 // importImage adds the host's C library to files, because that's all the share's programs need.
 func (l *serviceLab) importImage(name string, files map[string][]byte, entrypoint ...string) {
 	l.T.Helper()
-	const list = `ldd /bin/sh; for name in m dl rt util pthread resolv; do ls /lib/$(uname -m)-linux-gnu/lib$name.so.?; done`
-	for path := range strings.FieldsSeq(l.runOnHost("sh", "-c", list)) {
-		if filepath.IsAbs(path) {
-			files[path[1:]] = l.read(path)
-		}
+	library, err := llama.CLibrary(l.T.Context())
+	if err != nil {
+		l.T.Fatal(err)
 	}
+	maps.Copy(files, library)
+
 	l.importBuilt(ociarchive.Options{Name: name, Files: files, Config: func(c *v1.Config) {
 		c.Entrypoint, c.Env = entrypoint, []string{"PATH=" + l.prefix + "/bin:/bin"}
 	}})

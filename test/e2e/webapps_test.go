@@ -15,6 +15,7 @@ import (
 	"berth/test/support/browser"
 	"berth/test/support/conda"
 	testdaemon "berth/test/support/daemon"
+	"berth/test/support/llama"
 	"berth/test/support/pypi"
 	"berth/test/support/tier"
 )
@@ -29,7 +30,7 @@ var webAppPackages = []string{
 // nativeAppPrefix returns the apps that don't come from PyPI, and the Python of those that do.
 func nativeAppPrefix(t *testing.T) string {
 	t.Helper()
-	return condaPrefix(t, conda.FallbackPython, "ollama=0.17.0=cpu*", "code-server=4.114.0")
+	return condaPrefix(t, conda.FallbackPython, llama.OllamaPackage, "code-server=4.114.0")
 }
 
 func webAppVenv(t *testing.T) string {

@@ -1,5 +1,8 @@
-// Command stamp runs in benchmark containers. It prints the time in Unix nanoseconds. With the argument "serve", it
-// answers HTTP requests on port 8888 with its start time instead.
+// Command stamp runs in benchmark containers.
+//
+//	stamp             prints the time in Unix nanoseconds
+//	stamp serve       answers HTTP requests on port 8888 with its start time
+//	stamp train MIB   keeps saving a checkpoint, and answers HTTP requests with its longest pause
 package main
 
 import (
@@ -7,13 +10,33 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"strconv"
 	"time"
 )
 
 func main() {
 	started := time.Now().UnixNano()
-	if len(os.Args) > 1 && os.Args[1] == "serve" {
-		log.Fatal(http.ListenAndServe(":8888", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, started) })))
+	if len(os.Args) == 1 {
+		fmt.Println(started)
+		return
 	}
-	fmt.Println(started)
+
+	switch os.Args[1] {
+	case "serve":
+		serve(func() int64 { return started })
+	case "train":
+		sizeMiB, err := strconv.Atoi(os.Args[2])
+		if err != nil {
+			log.Fatal(err)
+		}
+		train(sizeMiB)
+	default:
+		log.Fatalf("unknown command %q", os.Args[1])
+	}
+}
+
+// serve answers every HTTP request with a number. It never returns.
+func serve(number func() int64) {
+	handler := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, number()) }
+	log.Fatal(http.ListenAndServe(":8888", http.HandlerFunc(handler)))
 }
