@@ -15,7 +15,10 @@ func measureEnvironments(b *bench) {
 	b.output(b.command("make", "python-image"))
 	log := b.output(b.command("go", "test", "./test/e2e", "-run=^TestPyTorchEnvironment$", "-count=1", "-v",
 		"-timeout="+stepTimeout.String()))
+	b.recordEnvironments(log)
+}
 
+func (b *bench) recordEnvironments(log string) {
 	for _, match := range loggedRow.FindAllStringSubmatch(log, -1) {
 		berth := must(strconv.ParseFloat(match[2], 64))
 		host := must(strconv.ParseFloat(match[3], 64))
