@@ -31,6 +31,11 @@ type Volumes interface {
 	// Sync makes all writes to a volume durable. It does nothing if the volume isn't mounted.
 	Sync(ctx context.Context, id string) error
 
+	// RemountReadOnly makes all writes durable and returns unused blocks to the disk, like Unmount, but leaves the
+	// volume mounted read-only, so that its files stay in the page cache. The next Mount makes it writable again. It
+	// does nothing if the volume isn't mounted, and may return ErrInUse if a file is open for writing.
+	RemountReadOnly(ctx context.Context, id string) error
+
 	// Unmount returns unused blocks to the disk and unmounts the volume. It's idempotent. Processes that are still
 	// using the volume's files can keep running, and the next Mount returns the same filesystem.
 	Unmount(ctx context.Context, id string) error
@@ -86,11 +91,12 @@ type VolumeSpec struct {
 
 // Volume describes an existing volume.
 type Volume struct {
-	ID      string
-	SizeMiB int64
-	Mounted bool
-	Path    string // where the volume is or would be mounted
-	DiskMiB int64  // space that the volume occupies on the host's disk
+	ID       string
+	SizeMiB  int64
+	Mounted  bool
+	ReadOnly bool   // set after RemountReadOnly, and by some kernels after a filesystem error
+	Path     string // where the volume is or would be mounted
+	DiskMiB  int64  // space that the volume occupies on the host's disk
 }
 
 // User is a numeric user and group ID on this host.

@@ -34,6 +34,7 @@ type fakeVolume struct {
 	reserved bool // whether the volume's disk space counts as reserved (see IsReserved)
 	sizeMiB  int64
 	mounted  bool
+	readOnly bool
 	holders  int // number of Hold calls that haven't been released
 
 	// uses counts calls such as Mount and Unmount. Send fails if the count changes while it's sending the volume.
@@ -110,6 +111,7 @@ func (f *FakeVolumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (strin
 	}
 
 	v.uses++
+	v.readOnly = false
 	v.sizeMiB = max(v.sizeMiB, spec.SizeMiB)
 
 	// A volume keeps its reservation for as long as it stays mounted.
@@ -139,6 +141,23 @@ func (f *FakeVolumes) create(spec runtime.VolumeSpec) error {
 		return err
 	}
 	return os.MkdirAll(f.unmountedPath(spec.ID), 0o711)
+}
+
+// RemountReadOnly implements runtime.Volumes. The directory stays writable.
+func (f *FakeVolumes) RemountReadOnly(ctx context.Context, id string) error {
+	if err := f.enter(ctx, "RemountReadOnly"); err != nil {
+		return err
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if v := f.volumes[id]; v != nil && v.mounted {
+		v.uses++
+		v.readOnly = true
+		v.reserved = false
+	}
+	return nil
 }
 
 // Unmount implements runtime.Volumes.
@@ -197,6 +216,7 @@ func (f *FakeVolumes) detach(id string, v *fakeVolume) error {
 		return nil
 	}
 	v.mounted = false
+	v.readOnly = false
 	return os.Rename(f.path(id), f.unmountedPath(id))
 }
 
@@ -251,11 +271,12 @@ func (f *FakeVolumes) list(ctx context.Context, method string, match func(id str
 		}
 
 		list = append(list, runtime.Volume{
-			ID:      id,
-			SizeMiB: v.sizeMiB,
-			Mounted: v.mounted,
-			Path:    f.path(id),
-			DiskMiB: size,
+			ID:       id,
+			SizeMiB:  v.sizeMiB,
+			Mounted:  v.mounted,
+			ReadOnly: v.readOnly,
+			Path:     f.path(id),
+			DiskMiB:  size,
 		})
 	}
 

@@ -43,6 +43,7 @@ func VolumesSuite(t *testing.T, host VolumesHost) {
 		{"mount twice", (*volumesSuite).mountTwice},
 		{"files stay", (*volumesSuite).filesStay},
 		{"grow", (*volumesSuite).grow},
+		{"read-only", (*volumesSuite).readOnly},
 		{"bad specs", (*volumesSuite).badSpecs},
 		{"unmount and remove what isn't there", (*volumesSuite).absent},
 		{"in use", (*volumesSuite).inUse},
@@ -153,6 +154,39 @@ func (s *volumesSuite) badSpecs(t *testing.T) {
 		_, err := s.Volumes.Mount(t.Context(), small)
 		wantError(t, "Mount of a volume that is too small", err, runtime.ErrInvalid)
 	}
+	s.want(t)
+}
+
+// readOnly checks that a read-only volume can be read, grown, written again, unmounted and removed.
+func (s *volumesSuite) readOnly(t *testing.T) {
+	remount := func() {
+		t.Helper()
+		if err := s.Volumes.RemountReadOnly(t.Context(), "vol-1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	path := s.mustMount(t, spec("vol-1"))
+	file := filepath.Join(path, "file")
+	write(t, file, "kept")
+	remount()
+	remount()
+	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, ReadOnly: true, Path: path})
+	wantFile(t, file, "kept")
+
+	s.mustMount(t, runtime.VolumeSpec{ID: "vol-1", SizeMiB: 32})
+	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 32, Mounted: true, Path: path})
+	write(t, file, "changed")
+
+	remount()
+	s.mustUnmount(t, "vol-1")
+	remount()
+	s.want(t, runtime.Volume{ID: "vol-1", SizeMiB: 32, Path: path})
+
+	s.mustMount(t, spec("vol-1"))
+	wantFile(t, file, "changed")
+	remount()
+	s.mustRemove(t, "vol-1")
 	s.want(t)
 }
 

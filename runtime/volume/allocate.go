@@ -81,7 +81,7 @@ func (v *Volumes) reserveAgain(image *os.File) error {
 }
 
 // deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The filesystem in the
-// image must not be mounted anywhere, because a concurrent write could be lost.
+// image must be read-only or not mounted anywhere, because a concurrent write could be lost.
 func deallocateUnwritten(image *os.File) error {
 	fd := int(image.Fd())
 	var offset int64

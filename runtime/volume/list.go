@@ -89,11 +89,12 @@ func (v *Volumes) describe(
 		}
 
 		list = append(list, runtime.Volume{
-			ID:      id,
-			Path:    v.mountPath(id),
-			Mounted: isMounted(id),
-			SizeMiB: stat.Size / mebibyte,
-			DiskMiB: (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte, // rounded up
+			ID:       id,
+			Path:     v.mountPath(id),
+			Mounted:  isMounted(id),
+			ReadOnly: isMounted(id) && v.isMountedReadOnly(id),
+			SizeMiB:  stat.Size / mebibyte,
+			DiskMiB:  (stat.Blocks*sectorSize + mebibyte - 1) / mebibyte, // rounded up
 		})
 	}
 	return list, nil

@@ -150,8 +150,8 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 // earlier one, or nil if the volume isn't mounted. It returns ErrCorrupt if some other filesystem is
 // mounted at the volume's path.
 //
-// If the kernel has made the filesystem read-only after an error, reuseMount unmounts it and returns
-// nil, so that the caller repairs it and mounts it again.
+// reuseMount undoes RemountReadOnly. If the kernel has made the filesystem read-only after an error, it
+// unmounts it instead and returns nil, so that the caller repairs it and mounts it again.
 func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*loopDevice, error) {
 	mounted, err := v.findMount(id)
 	if err != nil {
@@ -183,7 +183,8 @@ func (v *Volumes) reuseMount(ctx context.Context, id string, image *os.File) (*l
 		device.Close()
 		return nil, wrongFilesystem()
 	}
-	if mounted.FSType == "ext4" && !isReadOnly(mounted) {
+	writable := !isReadOnly(mounted) || v.remountWritable(id, device)
+	if mounted.FSType == "ext4" && writable {
 		return device, nil
 	}
 
@@ -212,6 +213,9 @@ func hasSELinux() bool {
 	return err == nil
 }
 
+// mountFlags must be repeated in a remount, which would otherwise clear them.
+const mountFlags = unix.MS_NOSUID | unix.MS_NODEV
+
 // mountDevice mounts a device at the volume's path, and returns the device. If that fails, it closes the device.
 func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error) {
 	options := "errors=remount-ro"
@@ -219,7 +223,7 @@ func (v *Volumes) mountDevice(id string, device *loopDevice) (*loopDevice, error
 		options += ",context=" + selinuxContext
 	}
 
-	err := unix.Mount(device.Name(), v.mountPath(id), "ext4", unix.MS_NOSUID|unix.MS_NODEV, options)
+	err := unix.Mount(device.Name(), v.mountPath(id), "ext4", mountFlags, options)
 	if err == nil {
 		return device, nil
 	}

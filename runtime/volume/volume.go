@@ -2,8 +2,8 @@
 // filesystem changes, the data directory and results (see runtime.DiskRoot). Each volume is an ext4 image file mounted
 // through a loop device. Project quotas would be cheaper, but not every kernel and filesystem supports them.
 //
-// Space: Unless Config.Thin is set, a mounted volume's full size is reserved on the host's disk. Unmount frees the
-// unused part, leaving a sparse image.
+// Space: Unless Config.Thin is set, a mounted volume's full size is reserved on the host's disk. Unmount and
+// RemountReadOnly free the unused part, leaving a sparse image.
 //
 // Unmounting: Unmount is lazy, like umount -l. The filesystem stays active until all open files are closed, and a Mount
 // in the meantime reuses the loop device. Unmount waits up to 2 seconds for the files to be closed. A volume that's
