@@ -22,9 +22,10 @@ import (
 )
 
 const (
-	// mountedMarker is a file that exists at the top of a cache while it's mounted. Finding it in an unmounted cache
-	// means that the power was cut, so other files may be truncated.
-	mountedMarker = "mounted"
+	// dirtyMarker is a file that exists at the top of a cache from the time a run gets it until the writes of all its
+	// runs are durable. Finding it in a cache that isn't writable means that a power cut or a disk error came first, so
+	// other files may be truncated.
+	dirtyMarker = "mounted"
 	// acquireTimeout limits how long a cache can delay a run's start.
 	acquireTimeout = 30 * time.Second
 )
@@ -86,7 +87,7 @@ func New(cfg Config) *Store {
 		fullness:            fullness,
 	}
 	s.instructions.Store(&model.CacheInstructions{})
-	s.holdMounted()
+	s.holdWritable()
 	return s
 }
 
@@ -162,10 +163,9 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		return "", err
 	}
 
-	// A marker in a cache that wasn't mounted until now was left by a crash or power cut.
-	marker := filepath.Join(dir, mountedMarker)
-	if _, err := os.Lstat(marker); err == nil && !existing.Mounted {
-		return "", errUnclean
+	// If a damaged cache stayed mounted, its marker would look like that of a run that has just ended.
+	if isDirty(dir) && !isWritable(existing) {
+		return "", errors.Join(errUnclean, s.cfg.Volumes.Unmount(ctx, id))
 	}
 
 	// Grow a cache that's too full. Deleting individual files would leave tools with half a package or model.
@@ -184,8 +184,16 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 			return "", err
 		}
 	}
-	return dir, os.WriteFile(marker, nil, 0o600)
+	return dir, os.WriteFile(filepath.Join(dir, dirtyMarker), nil, 0o600)
 }
+
+// isDirty reports whether the cache that's mounted at dir has dirtyMarker.
+func isDirty(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, dirtyMarker))
+	return err == nil
+}
+
+func isWritable(v runtime.Volume) bool { return v.Mounted && !v.ReadOnly }
 
 // allocate mounts an unused cache with the largest size between minMiB and maxMiB that both the disk and the scheduler
 // can spare. The caller must hold s.lock.
@@ -248,6 +256,15 @@ func (s *Store) lastUse(id string) time.Time {
 		return time.Time{}
 	}
 	return info.ModTime()
+}
+
+// sortByLastUse puts the most recently used caches first.
+func (s *Store) sortByLastUse(list []runtime.Volume) {
+	lastUse := map[string]time.Time{}
+	for _, v := range list {
+		lastUse[v.ID] = s.lastUse(v.ID)
+	}
+	slices.SortFunc(list, func(a, b runtime.Volume) int { return lastUse[b.ID].Compare(lastUse[a.ID]) })
 }
 
 func (s *Store) remove(ctx context.Context, id string) error {

@@ -72,9 +72,9 @@ func (s *Store) tryHold(instructions *model.CacheInstructions, mib int64) bool {
 	return false
 }
 
-// holdMounted claims the space of the caches that are already mounted. Otherwise a restarted agent's first report would
+// holdWritable claims the space of the caches that may be in use. Otherwise a restarted agent's first report would
 // tell the scheduler that this space is free.
-func (s *Store) holdMounted() {
+func (s *Store) holdWritable() {
 	if s.cfg.Volumes == nil {
 		return
 	}
@@ -82,7 +82,7 @@ func (s *Store) holdMounted() {
 	list, _ := s.cfg.Volumes.List(context.Background()) // if this fails, collect corrects the amount later
 	var mib int64
 	for _, v := range list {
-		if v.Mounted {
+		if isWritable(v) {
 			mib += v.SizeMiB
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -17,6 +15,7 @@ const (
 	collectInterval = 10 * time.Second    // how often Run looks for unused caches
 	maxIdleTime     = 14 * 24 * time.Hour // how long an unused cache is kept
 	maxIdleCaches   = 500                 // how many unused caches are kept
+	stopTimeout     = 10 * time.Second    // how long Run keeps unmounting caches after it's told to stop
 )
 
 // usage is a snapshot of a node's caches.
@@ -57,15 +56,10 @@ func (s *Store) measure(ctx context.Context) (usage, error) {
 // evictable returns the idle caches that should be deleted. The budget goes to the most recently used ones first, since
 // they're the most likely to be needed again.
 func (s *Store) evictable(u usage) (ids []string) {
-	lastUse := map[string]time.Time{}
-	for _, v := range u.idle {
-		lastUse[v.ID] = s.lastUse(v.ID)
-	}
-	slices.SortFunc(u.idle, func(a, b runtime.Volume) int { return lastUse[b.ID].Compare(lastUse[a.ID]) })
-
+	s.sortByLastUse(u.idle)
 	for i, v := range u.idle {
 		overBudget := v.DiskMiB > u.budgetMiB || i >= maxIdleCaches
-		expired := time.Since(lastUse[v.ID]) > maxIdleTime
+		expired := time.Since(s.lastUse(v.ID)) > maxIdleTime
 		clearedByOwner := s.instructions.Load().IsCleared(v.ID)
 		if overBudget || expired || clearedByOwner {
 			ids = append(ids, v.ID)
@@ -135,7 +129,8 @@ func (s *Store) EvictAll() {
 	s.Wake()
 }
 
-// Run unmounts and evicts unused caches until ctx is done.
+// Run releases and evicts unused caches until ctx is done. Then it unmounts them, so that they don't keep an operator
+// from moving or unmounting the data directory.
 func (s *Store) Run(ctx context.Context) {
 	if s.cfg.Volumes == nil {
 		return
@@ -143,9 +138,15 @@ func (s *Store) Run(ctx context.Context) {
 	for retry.Sleep(ctx, collectInterval, s.wake) {
 		s.collect(ctx)
 	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+	defer cancel()
+	if list, err := s.cfg.Volumes.List(ctx); err == nil && s.cfg.IsReady() {
+		s.releaseUnused(ctx, list, 0)
+	}
 }
 
-// collect unmounts the caches that are no longer in use, returns their space to the scheduler, and evicts those that
+// collect releases the caches that are no longer in use, returns their space to the scheduler, and evicts those that
 // shouldn't be kept. If the caches can't be listed, it leaves all that to the next call.
 func (s *Store) collect(ctx context.Context) {
 	list, err := s.cfg.Volumes.List(ctx)
@@ -156,10 +157,9 @@ func (s *Store) collect(ctx context.Context) {
 	for _, v := range list {
 		if s.isInUse(v.ID) {
 			s.touch(v.ID)
-		} else if v.Mounted {
-			s.unmount(ctx, v)
 		}
 	}
+	s.releaseUnused(ctx, list, maxMountedIdle)
 
 	s.withLock(ctx, func() {
 		// List the caches again, since one may have been mounted in the meantime.
@@ -173,30 +173,6 @@ func (s *Store) collect(ctx context.Context) {
 	})
 
 	s.trim(ctx, 0)
-}
-
-// unmount unmounts a cache, unless a run has started using it again.
-func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
-	// Syncing is slow, so do it before taking the lock.
-	syncErr := s.cfg.Volumes.Sync(ctx, v.ID)
-
-	s.withLock(ctx, func() {
-		if s.isInUse(v.ID) {
-			return
-		}
-
-		// If the sync failed, files may be truncated. In that case mountedMarker stays, so that the next Acquire
-		// replaces the cache.
-		var markerErr error
-		if syncErr == nil {
-			markerErr = os.RemoveAll(filepath.Join(v.Path, mountedMarker))
-		}
-
-		unmountErr := s.cfg.Volumes.Unmount(ctx, v.ID)
-		if err := errors.Join(syncErr, markerErr, unmountErr); err != nil {
-			retry.Warn(s.cfg.Log, "failed to unmount unused cache", err, "cache", v.ID)
-		}
-	})
 }
 
 // YieldTo wraps volumes so that mounting or receiving a volume first evicts caches to free up space for it.

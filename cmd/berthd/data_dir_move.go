@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -133,6 +135,11 @@ func checkMove(move *datadir.Move) error {
 // hasContainers reports whether containers may still be using the previous directory.
 func hasContainers(move *datadir.Move) bool {
 	volumes, err := move.Volumes()
+
+	// A berthd that was killed leaves unused caches mounted. A container that uses a cache also has a volume.
+	volumes = slices.DeleteFunc(volumes, func(path string) bool {
+		return strings.HasSuffix(filepath.Dir(path), filepath.Join("volumes", cachesDir, "mounts"))
+	})
 	return err != nil || len(volumes) > 0 || containerd.HasContainers(containerd.OwnDir(move.From))
 }
 

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -39,7 +40,8 @@ func (d *daemon) runCached(image, script string, flags ...string) string {
 	return strings.Join(strings.Fields(d.Run(slices.Concat(run, flags, []string{"--", "sh", "-ec", "mkdir -p ~/.cache; cd ~/.cache; " + script})...)), " ")
 }
 
-func (d *daemon) awaitUnmounted() { d.awaitNoCacheFiles("mounts/*/*") }
+// awaitIdleCaches waits until no cache has the file that marks it as being written.
+func (d *daemon) awaitIdleCaches() { d.awaitNoCacheFiles("mounts/*/mounted") }
 
 func (d *daemon) awaitNoCacheFiles(pattern string) {
 	d.T.Helper()
@@ -58,7 +60,7 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.Up()
 	d.Prepare()
 	d.runCached(demo, "echo weights >model; echo secret >huggingface/token; grep -q secret huggingface/token")
-	d.awaitUnmounted()
+	d.awaitIdleCaches()
 	equal(t, "the next job", d.runCached(demo, "cat model; test ! -e huggingface/token"), "weights")
 	equal(t, "a job without a cache", d.runCached(demo, "ls", "--cache=none"), "")
 	for i, user := range []string{"berth", "4321:44"} { // the second has its home in the data directory
@@ -81,13 +83,16 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.awaitBerthOutput("won't be kept", "get", "crowded")
 	d.Execute("holder", "test -s ~/.cache/big")
 	d.Run("stop", "holder", "crowded", "--wait")
-	d.awaitUnmounted()
+	d.awaitIdleCaches()
 	d.runCached(demo, "test -s big; dd if=/dev/zero of=new bs=1M count=40") // the full cache has grown
-	d.awaitUnmounted()
+	d.awaitIdleCaches()
 	d.runCached(demo, "test -s new; dd if=/dev/zero of=big bs=1M count=130", "--storage=200MiB")
 
-	d.awaitUnmounted()
+	d.awaitIdleCaches()
+	d.Signal(syscall.SIGTERM)
+	d.awaitNoCacheFiles("mounts/*/*")
 	d.runOnHost("sh", "-c", "dd if=/dev/urandom bs=1M count=4 conv=notrunc of=$(echo data/volumes/caches/images/*.img)")
+	d.Up()
 	d.runCached(demo, "echo again >model")
 	equal(t, "a replaced cache", d.runCached(demo, "cat model"), "again")
 	d.Run("cache", "clear")

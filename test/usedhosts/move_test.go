@@ -8,6 +8,7 @@ import (
 const (
 	stopBerthd = "systemctl stop berthd\n"
 	useBigDisk = `sed -i 's|^data_dir =.*|data_dir = "/mnt/big/berth"|' /etc/berth/berthd.toml` + "\n"
+	cachedJob  = "berth run --image demo:latest --storage 64MiB --cache models -- "
 )
 
 // moves lists the ways in which operators move the data directory. Each starts with berthd running.
@@ -63,18 +64,35 @@ func TestMoveIdleNode(t *testing.T) {
 		t.Run(move.name, func(t *testing.T) {
 			m := newMachine(t, "200G")
 			m.startBox()
+			m.run(cachedJob + "touch /root/.cache/model")
 			m.run("berth stop box --wait; while grep -q /volumes/mounts/ /proc/mounts; do sleep 0.2; done")
 
 			m.run(move.script)
 			m.run("systemctl restart berthd")
 			m.wantQuiet()
 			m.wantNotes("first")
+			m.run(cachedJob + "test -e /root/.cache/model")
 
 			if count := m.run("pgrep -cx containerd"); count != "1\n" {
 				t.Errorf("number of containerds: %s", count)
 			}
 		})
 	}
+}
+
+// TestMoveAfterCrash moves the data directory while an unused cache is still mounted.
+func TestMoveAfterCrash(t *testing.T) {
+	m := newMachine(t, "200G")
+	m.startBox()
+	m.run(cachedJob + "touch /root/.cache/model")
+	m.run(`berth stop box --wait
+		while grep -q -e /volumes/mounts/ -e '/caches/mounts/[^ ]* ext4 rw' /proc/mounts; do sleep 0.2; done
+		kill -KILL $(cat /run/berthd.pid)
+		grep /caches/mounts/ /proc/mounts`)
+
+	m.run(useBigDisk + "systemctl restart berthd")
+	m.wantNotes("first")
+	m.run(cachedJob + "test -e /root/.cache/model")
 }
 
 func TestMoveBusyNode(t *testing.T) {

@@ -333,6 +333,10 @@ func (d *Daemon) Clear() {
 		d.T.Errorf("berthd clear left the bridge:\n%s", out)
 	}
 
+	if n := d.idleCaches(); n > 0 {
+		d.T.Errorf("berthd clear left %d caches mounted", n)
+	}
+
 	// Removing the parent cgroup fails if a container's cgroup is still in it.
 	cgroupsV2 := Paths(d.T, "/sys/fs/cgroup"+d.Cgroups())
 	cgroupsV1 := Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())

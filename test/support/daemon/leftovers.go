@@ -13,6 +13,7 @@ import (
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/containerd/containerd/v2/defaults"
+	"golang.org/x/sys/unix"
 
 	"berth/test/support/hosts"
 )
@@ -31,7 +32,7 @@ func (c Counts) exceeds(before Counts) bool {
 		c.links > before.links || c.cgroups > before.cgroups || c.shims > before.shims
 }
 
-// Leftovers counts the host resources of the daemon's containers.
+// Leftovers counts the host resources of the daemon's containers. It leaves out idle caches, which stay mounted.
 func (d *Daemon) Leftovers() Counts {
 	d.T.Helper()
 	client := d.dialContainerd()
@@ -44,17 +45,30 @@ func (d *Daemon) Leftovers() Counts {
 
 	cgroupsV2 := Paths(d.T, "/sys/fs/cgroup"+d.Cgroups()+"/*/cgroup.procs")
 	cgroupsV1 := Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups()+"/*/cgroup.procs")
+	idleCaches := d.idleCaches()
 	return Counts{
 		containers: d.Containers(),
 		tasks:      len(running.Tasks),
 		snapshots:  d.Snapshots(),
-		mounts:     d.Mounts(),
+		mounts:     d.Mounts() - idleCaches,
 		namespaces: d.Namespaces(),
-		loops:      len(hosts.LoopFiles(d.Dir)),
+		loops:      len(hosts.LoopFiles(d.Dir)) - idleCaches,
 		links:      len(Paths(d.T, "/sys/class/net/"+d.Bridge+"/brif/*")),
 		cgroups:    len(cgroupsV2) + len(cgroupsV1),
 		shims:      d.Shims(),
 	}
+}
+
+// idleCaches counts the job caches that are mounted read-only.
+func (d *Daemon) idleCaches() (n int) {
+	d.T.Helper()
+	for _, dir := range Paths(d.T, d.Data()+"/volumes/caches/mounts/*") {
+		var stat unix.Statfs_t
+		if err := unix.Statfs(dir, &stat); err == nil && stat.Flags&unix.ST_RDONLY != 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // Containers counts the daemon's containers in containerd.
