@@ -184,8 +184,7 @@ func (e *checker) checkFsync(context.Context) {
 		return
 	}
 
-	slices.Sort(took)
-	median := took[len(took)/2]
+	median := medianOf(took)
 	if median > maxFsync {
 		e.warn("fsync",
 			"move the data directory to a faster disk (SSD or NVMe with power-loss protection); every cluster change waits on fsync",

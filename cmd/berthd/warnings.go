@@ -51,7 +51,7 @@ const maxCheckTime = 3 * time.Minute
 // every few seconds, and the expensive ones every minute.
 func (p *components) newHostChecks() []*hostCheck {
 	c := p.config
-	host := doctor.ThisHost()
+	host := doctor.ThisHost().WithCachedSync()
 	if clockOffset() != 0 {
 		// A test has shifted berthd's clock, so check that clock instead of the host's.
 		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
