@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"berth/internal/durablefile"
@@ -145,6 +146,13 @@ func (s *Store) Save() (err error) {
 		return fmt.Errorf("save GPU history: %w", err)
 	}
 	return nil
+}
+
+// hasUnsavedActivity reports whether Save has more to write than that GPUs had no load.
+func (s *Store) hasUnsavedActivity() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.ContainsFunc(s.unsaved, func(r record) bool { return r.Load == nil || r.Load.isBusy() })
 }
 
 // replace rewrites the file with records, and sets the budget so that appends can double its size.

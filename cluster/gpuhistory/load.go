@@ -79,6 +79,11 @@ func (l *Load) minutes() (cells []cell) {
 	return cells
 }
 
+// isBusy reports whether the GPU is known to have had any load.
+func (l *Load) isBusy() bool {
+	return slices.ContainsFunc(l.minutes(), func(c cell) bool { return c != unknownCell && c.high > 0 })
+}
+
 // laneKey identifies a GPU by its index, so that a replacement GPU continues the same timeline row (lane).
 type laneKey struct {
 	node string

@@ -123,13 +123,15 @@ func (r *Recorder) measure(ctx context.Context, node string) {
 }
 
 // saveRegularly saves changes and prunes old history. After a failed save, it waits until the next pruning to try
-// again, because each retry rewrites the whole file.
+// again, because each retry rewrites the whole file. The news that GPUs were unused also waits until then, so that an
+// idle cluster doesn't write to the disk every minute.
 func (r *Recorder) saveRegularly(ctx context.Context) {
 	var prunedAt time.Time
 	saveFailed := false
 	repeat(ctx, sampleInterval, func() {
 		now := r.Now()
-		if now.Sub(prunedAt).Abs() >= pruneInterval {
+		pruneDue := now.Sub(prunedAt).Abs() >= pruneInterval
+		if pruneDue {
 			r.Store.Observe(r.Cluster.View(), now)
 			r.Store.prune(now)
 			prunedAt = now
@@ -137,6 +139,9 @@ func (r *Recorder) saveRegularly(ctx context.Context) {
 		}
 
 		if saveFailed {
+			return
+		}
+		if !pruneDue && !r.Store.hasUnsavedActivity() {
 			return
 		}
 		if err := r.Store.Save(); err != nil {

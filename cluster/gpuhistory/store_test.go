@@ -169,6 +169,31 @@ func (l *lab) record(d time.Duration, other *Store) {
 	l.now = time.Now()
 }
 
+func TestUnusedGPUsAreRarelySaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l := newLab(t)
+		recorder := Recorder{Store: Open(dir, discard), Cluster: server{lab: l}, Now: time.Now, Log: discard}
+		go recorder.saveRegularly(t.Context())
+		synctest.Wait()
+
+		savesInHour := func(percent byte) (saves int) {
+			for range 60 {
+				before := fileSize(t, dir)
+				recorder.Store.AddLoad(Load{Node: "a", From: time.Now(), Percent: []byte{percent}})
+				time.Sleep(time.Minute)
+				synctest.Wait()
+				if fileSize(t, dir) != before {
+					saves++
+				}
+			}
+			return saves
+		}
+		same(t, 6, savesInHour(0))
+		same(t, 60, savesInHour(1))
+	})
+}
+
 func TestRecorder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, "a", "hangs", "z")
