@@ -95,6 +95,17 @@ func (a nomadAgent) get(path string) string {
 	return string(text)
 }
 
+// startNomadWithClient starts a single server that also runs jobs, and waits until it's ready.
+func startNomadWithClient(n node, bin string) nomadAgent {
+	// Cgroups that already exist belong to another Nomad, so they must stay.
+	if len(nomadCgroups()) == 0 {
+		n.b.cleanup(removeNomadCgroups)
+	}
+	agent := startNomad(n, bin, []node{n}, fmt.Sprintf(nomadClientConfig, sweepGPUs))
+	n.b.await("Nomad's node", func() bool { return strings.Contains(agent.get("nodes"), `"Status":"ready"`) })
+	return agent
+}
+
 // nomadSweep returns nil if Nomad can't be installed.
 func nomadSweep(n node) sampler {
 	b := n.b
@@ -103,13 +114,7 @@ func nomadSweep(n node) sampler {
 		return nil
 	}
 
-	// Cgroups that already exist belong to another Nomad, so they must stay.
-	if len(nomadCgroups()) == 0 {
-		b.cleanup(removeNomadCgroups)
-	}
-	agent := startNomad(n, bin, []node{n}, fmt.Sprintf(nomadClientConfig, sweepGPUs))
-	b.await("Nomad's node", func() bool { return strings.Contains(agent.get("nodes"), `"Status":"ready"`) })
-
+	agent := startNomadWithClient(n, bin)
 	round := 0
 	return func() float64 {
 		round++

@@ -107,6 +107,15 @@ var rows = []row{
 		plotted: true,
 	},
 	{
+		name:     "weights",
+		what:     "The next job reads 1 GiB of cached weights",
+		baseline: "host's second read",
+		method: "One job writes a file to `~/.cache`. Each later job starts once the cache is idle, " +
+			"and times its own read. The same program reads a file that's in the host's page cache.",
+		goal:    1.5,
+		plotted: true,
+	},
+	{
 		name:     "pull",
 		what:     "Pull a 440 MiB image",
 		baseline: "containerd",
@@ -157,6 +166,16 @@ var rows = []row{
 		method:   "The leader of three servers gets SIGKILL, and the CLI writes through a survivor.",
 		goal:     0.2,
 		plotted:  true,
+	},
+	{
+		name:     "idle-writes",
+		what:     "Disk writes of an idle node",
+		baseline: "Nomad",
+		method: "Three minutes of a single node's block device, including the journal, scaled to a day. " +
+			"The node has a finished job, a cache and a stopped instance. " +
+			"That's too short to see berth's hourly disk check, which adds about 7 MiB a day.",
+		goal: 1,
+		unit: bytesPerDay,
 	},
 
 	{

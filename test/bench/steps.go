@@ -25,6 +25,8 @@ var steps = []step{
 	{name: "containers", measure: countContainers},
 	{name: "history", measure: measureHistory},
 	{name: "instance", measure: measureInstance},
+	{name: "weights", measure: measureWeights},
+	{name: "idle", measure: measureIdleWrites},
 	{name: "pull", measure: measurePull},
 	{name: "move", measure: measureMove},
 	{name: "backup", measure: measureBackup},

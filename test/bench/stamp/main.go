@@ -3,6 +3,7 @@
 //	stamp             prints the time in Unix nanoseconds
 //	stamp serve       answers HTTP requests on port 8888 with its start time
 //	stamp train MIB   keeps saving a checkpoint, and answers HTTP requests with its longest pause
+//	stamp read FILE   reads a file, and prints its size and the nanoseconds that took
 package main
 
 import (
@@ -30,6 +31,8 @@ func main() {
 			log.Fatal(err)
 		}
 		train(sizeMiB)
+	case "read":
+		timeRead(os.Args[2])
 	default:
 		log.Fatalf("unknown command %q", os.Args[1])
 	}
