@@ -72,6 +72,10 @@ type ClusterClient interface {
 	// at offset. It returns no bytes at the end of the archive.
 	ReadUpload(ctx context.Context, run string, offset int64) ([]byte, error)
 
+	// ReadUploadChanges writes the same archive to w, with references in place of the known chunks (see
+	// chunked.Reduce). Unlike ReadUpload, it can't continue on another server.
+	ReadUploadChanges(ctx context.Context, run string, known []string, w io.Writer) error
+
 	// ReadInputs writes a run's inputs, the results of the jobs it depends on, to w as a tar archive. After an error,
 	// the archive is incomplete even if it looks properly terminated. Errors with CodeDenied or CodeInvalid are
 	// permanent.

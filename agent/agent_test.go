@@ -220,6 +220,11 @@ func (l *daemonCluster) ReadUpload(_ context.Context, run string, offset int64) 
 	return []byte(text)[offset:min(offset+3, int64(len(text)))], nil
 }
 
+// ReadUploadChanges fails, so that the agent falls back to ReadUpload.
+func (l *daemonCluster) ReadUploadChanges(context.Context, string, []string, io.Writer) error {
+	return errors.ErrUnsupported
+}
+
 // hostRuntime is a daemon's connection to the runtime.
 type hostRuntime struct {
 	*runtimetest.Fake

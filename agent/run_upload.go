@@ -7,10 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
+	"syscall"
 
 	"berth/agent/code"
 	"berth/agent/containerspec"
+	"berth/agent/uploads"
 	"berth/internal/durablefile"
 	"berth/internal/resume"
 	"berth/internal/words"
@@ -20,7 +24,7 @@ import (
 )
 
 // An upload is an archive of a user's files, usually their code, that must be in the data directory when a run starts.
-// There are two ways to provide it:
+// The node first fetches the archive into its own store. There are two ways to provide the files from there:
 //   - A private copy is unpacked onto the run's disk.
 //   - Shared code is unpacked once on the node, and the disks of several jobs refer to that one copy.
 
@@ -40,11 +44,18 @@ func (a *Agent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, 
 	return a.uploads.Read(id, offset)
 }
 
-// removeUploads deletes the uploads that no instance needs.
+// removeUploads deletes the uploads that no instance needs. The archives of this node's own runs always stay, because
+// the cluster counts on them in place of a backup.
 func (a *Agent) removeUploads() {
 	a.mu.Lock()
-	needed := a.view.neededUploads
+	needed := slices.Clone(a.view.neededUploads)
+	for _, assignment := range a.view.assignments {
+		if upload := assignment.Spec.Upload; upload != nil {
+			needed = append(needed, upload.ID)
+		}
+	}
 	a.mu.Unlock()
+
 	if err := a.uploads.RemoveUnused(needed); err != nil {
 		a.warn("failed to delete unused uploads; will retry", err)
 	}
@@ -52,8 +63,8 @@ func (a *Agent) removeUploads() {
 
 // provideUpload makes the run's uploaded files appear in its data directory, and explains any error to the user.
 func (p *preparer) provideUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
-	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
-	err := p.addUploadOnce(ctx, image, resources, archive)
+	err := p.addUploadOnce(ctx, image, resources)
+	_, downloadFailed := errors.AsType[downloadError](err)
 	switch {
 	case err == nil:
 		return nil
@@ -63,11 +74,11 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 			reason:  model.ReasonDiskFull,
 			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name),
 		}
-	case archive.err != nil: // the download failed, rather than the unpacking
+	case downloadFailed:
 		return &failure{
-			err:       archive.err,
+			err:       err,
 			reason:    reasonUploadFailed,
-			permanent: model.CodeOf(archive.err) == model.CodeNotFound,
+			permanent: model.CodeOf(err) == model.CodeNotFound || errors.Is(err, uploads.ErrMismatch),
 			message:   "can't fetch the uploaded files from any server",
 		}
 	case errors.Is(err, runtime.ErrNoSpace): // the run's own volume is full
@@ -90,9 +101,7 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 
 // addUploadOnce adds the upload to the disk, unless an earlier run already has. Adding it again could overwrite that
 // run's changes. The check uses a marker on the disk, because a run may have started without the cluster hearing of it.
-func (p *preparer) addUploadOnce(
-	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
-) error {
+func (p *preparer) addUploadOnce(ctx context.Context, image string, resources *containerspec.Resources) error {
 	if p.assignment.Spec.Upload == nil {
 		// There's nothing to add, but the disk may depend on shared code from an earlier run.
 		return p.openCode(ctx, image, resources)
@@ -115,7 +124,7 @@ func (p *preparer) addUploadOnce(
 		return p.openCode(ctx, image, resources)
 	}
 
-	if err := p.addUpload(ctx, image, resources, archive); err != nil {
+	if err := p.addUpload(ctx, image, resources); err != nil {
 		return err
 	}
 
@@ -133,9 +142,7 @@ func (p *preparer) addUploadOnce(
 
 // addUpload adds the upload to the disk. A job on a new disk uses shared code if it can. Any other run gets a private
 // copy.
-func (p *preparer) addUpload(
-	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
-) error {
+func (p *preparer) addUpload(ctx context.Context, image string, resources *containerspec.Resources) error {
 	// Don't start on a full disk, since the files may be much larger than the archive.
 	if p.agent.disk.IsFull() {
 		return errHostDiskFull
@@ -144,43 +151,38 @@ func (p *preparer) addUpload(
 	_, statErr := os.Lstat(filepath.Join(resources.Disk, runtime.DiskData))
 	newDisk := errors.Is(statErr, fs.ErrNotExist)
 	if newDisk && p.assignment.Kind == model.KindJob {
-		err := p.shareCode(ctx, image, resources, archive)
+		err := p.shareCode(ctx, image, resources)
 		if err == nil {
 			return nil
 		}
-		if archive.err != nil || ctx.Err() != nil {
+		if _, downloadFailed := errors.AsType[downloadError](err); downloadFailed || ctx.Err() != nil {
 			return err // a private copy would fail the same way
 		}
 
-		// Rewind the archive, and fall back to a private copy.
 		p.agent.cfg.Log.Info("can't share uploaded files; unpacking a private copy", "run", p.run, "reason", err)
 		resources.Code = ""
-		archive.offset = 0
-		archive.data = nil
 	}
-
-	if err := p.openCode(ctx, image, resources); err != nil {
-		return err
-	}
-	target := &containerspec.Resources{Disk: resources.Disk, Code: resources.Code}
-	return p.agent.files.Unpack(ctx, p.assignment, image, target, archive)
+	return p.unpackPrivateCopy(ctx, image, resources)
 }
 
 // shareCode adds the upload to the node's store of shared code, and sets resources.Code to the shared copy.
-func (p *preparer) shareCode(
-	ctx context.Context, image string, resources *containerspec.Resources, archive io.Reader,
-) error {
+func (p *preparer) shareCode(ctx context.Context, image string, resources *containerspec.Resources) error {
 	a := p.assignment
 	user, err := p.agent.cfg.Runtime.ImageUser(ctx, image, a.Spec.ImageDigest)
 	if err != nil {
 		return err
 	}
 
+	archive, err := p.fetchUpload(ctx)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+
 	disk := p.diskSpec()
 	job, _, _ := model.SplitTaskRef(a.Instance)
 	upload := code.Upload{
 		ID:       a.Spec.Upload.ID,
-		Size:     a.Spec.Upload.Size,
 		Archive:  archive,
 		Job:      job,
 		Owner:    user,
@@ -188,6 +190,53 @@ func (p *preparer) shareCode(
 	}
 	resources.Code, err = p.agent.code.Add(ctx, code.Disk{ID: disk.ID, Dir: resources.Disk}, upload)
 	return err
+}
+
+// unpackPrivateCopy unpacks the upload onto the run's disk.
+func (p *preparer) unpackPrivateCopy(ctx context.Context, image string, resources *containerspec.Resources) error {
+	if err := p.openCode(ctx, image, resources); err != nil {
+		return err
+	}
+
+	// The node's copy of the archive may have been damaged since it was fetched. That also makes shareCode fail, so
+	// only this slower path has to check for it.
+	if err := p.agent.uploads.RemoveIfDamaged(p.assignment.Spec.Upload.ID); err != nil {
+		return err
+	}
+
+	archive, err := p.fetchUpload(ctx)
+	if err != nil {
+		return err
+	}
+	defer archive.Close()
+
+	target := &containerspec.Resources{Disk: resources.Disk, Code: resources.Code}
+	return p.agent.files.Unpack(ctx, p.assignment, image, target, archive)
+}
+
+// downloadError is a failure to get an upload's archive, as opposed to a failure to unpack it.
+type downloadError struct{ error }
+
+func (e downloadError) Unwrap() error { return e.error }
+
+// fetchUpload opens the node's copy of the run's archive, and downloads it first if necessary.
+func (p *preparer) fetchUpload(ctx context.Context) (*os.File, error) {
+	cluster := p.agent.cfg.Cluster
+	archive, err := p.agent.uploads.Fetch(ctx, uploads.Remote{
+		ID:   p.assignment.Spec.Upload.ID,
+		Name: path.Base(p.assignment.Spec.WorkDir),
+		Changes: func(ctx context.Context, known []string, w io.Writer) error {
+			return cluster.ReadUploadChanges(ctx, p.run, known, w)
+		},
+		Whole: &uploadReader{ctx: ctx, cluster: cluster, run: p.run},
+	})
+	if errors.Is(err, syscall.ENOSPC) {
+		return nil, errHostDiskFull
+	}
+	if err != nil {
+		return nil, downloadError{err}
+	}
+	return archive, nil
 }
 
 // openCode sets resources.Code to the shared code that the disk already refers to, if there is any.
@@ -212,14 +261,12 @@ type uploadReader struct {
 	offset   int64
 	progress resume.Progress
 	data     []byte // received from the cluster, but not read yet
-	err      error  // the error from the last failed request to the cluster
 }
 
 func (r *uploadReader) Read(p []byte) (int, error) {
 	if len(r.data) == 0 {
 		data, err := r.fetch()
 		if err != nil {
-			r.err = err
 			return 0, err
 		}
 		if len(data) == 0 {

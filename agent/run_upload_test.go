@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"os"
@@ -21,7 +22,9 @@ import (
 )
 
 func withUpload(a *model.Assignment) {
-	a.Spec.Upload, a.Spec.WorkDir = &model.Upload{ID: "x", Size: 7, Node: "n1"}, "/home/user/train"
+	id := fmt.Sprintf("%s%x", model.UploaderID("lab", "lab", "anna"), sha256.Sum256([]byte("archive")))
+	a.Spec.Upload = &model.Upload{ID: id, Size: 7, Node: "n1"}
+	a.Spec.WorkDir = "/home/user/train"
 }
 
 // TestUploadBeforeTheStart checks that the uploaded files are unpacked in the data directory, within the
@@ -59,6 +62,7 @@ func TestUploadFailures(t *testing.T) {
 	}{
 		"too large": {"archive", "write: no space left on device", "--storage", process.HelperExitNoSpace},
 		"denied":    {"archive", "mkdir train: permission denied", "permission denied", 1},
+		"replaced":  {"another", "", "archive is corrupt", 0},
 		"deleted":   {"", "", "no longer exist", 1},
 	} {
 		t.Run(name, func(t *testing.T) {

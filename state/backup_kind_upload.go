@@ -13,6 +13,16 @@ import (
 // An upload is an archive of a user's files, which the node unpacks into the volume before a run starts. It's in
 // Spec.Upload until it has been unpacked. After that, a job keeps it in Instance.Code in case it gets a new volume.
 
+// The node that runs a job keeps a copy of its archive, so a backup would only be a third one. Backups are encrypted and
+// complete, while that node only fetches what changed. These delays spare most edits the cost of a backup.
+const (
+	// uploadFetchTime is how long a backup waits for a run's node to fetch the archive and start the run.
+	uploadFetchTime = 10 * time.Second
+	// uploadHoldTime is how long a running job's copy stands in for a backup. It's limited because nothing checks that
+	// the copies are still there.
+	uploadHoldTime = time.Hour
+)
+
 // forgetUpload clears an instance's upload once its volume contains the files, so that later runs don't overwrite the
 // user's changes.
 func (t instanceRules) forgetUpload(id string) {
@@ -74,6 +84,7 @@ func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
 
 // source describes where an upload is stored. Several instances may need the same archive, each with a copy on a
 // different server. source picks the first copy that's on a reachable server, or else the first copy of all.
+// If that can't be read and there is no backup yet, the copy on a job's node takes its place.
 func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
@@ -94,18 +105,72 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 		}
 
 		if available {
-			break
+			return s
 		}
+	}
+
+	if s == nil || newestBackup(in, UploadOf(id), isComplete) != nil {
+		return s
+	}
+	if holder := UploadHolder(in, &model.Upload{ID: id, Node: s.Node}); holder != nil {
+		s.Node = holder.ID
+		s.lost = false
 	}
 	return s
 }
 
+// UploadHolder returns a reachable node that keeps a copy of an upload for a running job, or nil if there is none. It
+// never returns the server that received the upload.
+func UploadHolder(in memdb.Reader, upload *model.Upload) *model.Node {
+	for inst := range instances.Scan(in, "upload", upload.ID) {
+		run := runs.Get(in, "id", inst.Run)
+		if run == nil || run.Node == upload.Node || !holdsUpload(run) {
+			continue
+		}
+		if node := nodes.Get(in, "id", run.Node); node != nil && node.Reachable {
+			return node
+		}
+	}
+	return nil
+}
+
+// holdsUpload reports whether a run's node has fetched an archive for it, and still keeps it. A run that starts on an
+// existing volume fetches nothing.
+func holdsUpload(run *model.Run) bool {
+	return run.Spec.Upload != nil && run.Phase.IsActive() && !run.Times.Running.IsZero()
+}
+
 // dueAt asks for one backup, even if automatic backups are off, because a queued job must survive the loss of a server.
-func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time {
+func (uploadKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	if last != nil {
 		return time.Time{}
 	}
-	return s.changedAt
+	return s.changedAt.Add(uploadBackupDelay(in, s))
+}
+
+// uploadBackupDelay returns how long an upload can do without a backup, because another node has a copy or is about to.
+func uploadBackupDelay(in memdb.Reader, s *Source) (delay time.Duration) {
+	// A bucket also survives the loss of all nodes, which a second node doesn't.
+	if backupSettings(in).Bucket != nil || s.away || isDrained(in, s.Node) {
+		return 0
+	}
+
+	for inst := range instances.Scan(in, "upload", s.ID) {
+		// An instance that's waiting may need the archive long after the others have finished.
+		run := runs.Get(in, "id", inst.Run)
+		if run == nil || !run.Phase.IsActive() {
+			return 0
+		}
+
+		onSafeNode := isStoreSafe(in, run.Node, s.Node) && isStoreReachable(in, run.Node)
+		switch {
+		case onSafeNode && holdsUpload(run):
+			delay = uploadHoldTime
+		case onSafeNode && run.Spec.Upload != nil:
+			delay = max(delay, uploadFetchTime)
+		}
+	}
+	return delay
 }
 
 // all returns the IDs of all needed uploads. It ignores the optional filter.

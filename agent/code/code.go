@@ -1,9 +1,9 @@
 // Package code unpacks a job's upload once per node, and shares the files between jobs as the read-only lower layer of
 // their data directories.
 //
-// An upload is a tar archive of the user's code, and a tree is an unpacked copy of it. The Store caches both, and calls
-// each cached archive or tree an item. A job's own volume, its Disk, keeps another copy of the archive, so that the
-// tree can be rebuilt on any node. See DESIGN.md.
+// An upload is a tar archive of the user's code, and a tree is an unpacked copy of it. The Store caches trees, and calls
+// the directory of each one an item. A job's own volume, its Disk, keeps a copy of the archive, so that the tree can be
+// rebuilt on any node. See DESIGN.md.
 package code
 
 import (
@@ -36,9 +36,8 @@ func (d Disk) archivePath() string { return filepath.Join(d.Dir, runtime.DiskUpl
 // Upload is a job's code.
 type Upload struct {
 	ID      string
-	Size    int64     // size of the archive in bytes
-	Archive io.Reader // only read if the node doesn't have the archive yet
-	Job     string    // the same for all tasks of an array
+	Archive *os.File // at its start
+	Job     string   // the same for all tasks of an array
 	// Owner is the user who will own the unpacked files.
 	Owner    runtime.User
 	MaxBytes int64 // limit on the total size of the unpacked files
@@ -55,12 +54,6 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 		return "", fmt.Errorf("%w on this filesystem", ErrUnshareable)
 	}
 
-	source, err := s.fetch(ctx, disk, u)
-	if err != nil {
-		return "", err
-	}
-	defer source.Close()
-
 	stored, err := os.OpenFile(disk.archivePath()+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return "", err
@@ -71,12 +64,12 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	// Copy the archive to the disk while it's being unpacked.
 	copied := make(chan error, 1)
 	go func() {
-		_, err := io.Copy(stored, source)
+		_, err := io.Copy(stored, u.Archive)
 		copied <- errors.Join(err, stored.Sync())
 	}()
 
 	uploader, _, _ := strings.Cut(u.ID, "-") // an upload's ID starts with that of its uploader
-	t, checkOutErr := s.checkOut(ctx, source, request{
+	t, checkOutErr := s.checkOut(ctx, u.Archive, request{
 		disk:     disk.ID,
 		uploader: uploader,
 		job:      u.Job,
@@ -130,56 +123,6 @@ func (s *Store) Open(ctx context.Context, disk Disk, owner *runtime.User) (dir s
 		return "", err
 	}
 	return t.dir, nil
-}
-
-// fetch opens the node's copy of an upload's archive, downloading it first if needed. Keeping a copy means that a job
-// array downloads it only once.
-func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error) {
-	unlock, err := s.lock(ctx, u.ID)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-
-	// acquire returns the item that this function scores highest, or a new, empty one if every score is 0.
-	it, isNew, err := s.acquire(disk.ID, func(it *item) int {
-		if it.upload == u.ID {
-			return exactMatch
-		}
-		return 0
-	})
-	if err != nil {
-		return nil, err
-	}
-	if !isNew {
-		return os.Open(it.content())
-	}
-
-	// The node has no copy yet. Only items that an existing disk depends on are "required", and so allowed to exceed the
-	// store's limit. A download is always for a new job.
-	if err := s.resize(it, u.Size, false /* required */); err != nil {
-		return nil, errors.Join(err, s.remove(it))
-	}
-	if err := download(it.content(), u); err != nil {
-		return nil, errors.Join(err, s.remove(it))
-	}
-	s.publish(it, contents{upload: u.ID})
-	return os.Open(it.content())
-}
-
-// download writes an upload's archive to path.
-func download(path string, u Upload) error {
-	file, err := os.Create(path) // #nosec G304 -- in the store
-	if err != nil {
-		return err
-	}
-
-	// The size comes from the user, so verify it.
-	n, err := io.Copy(file, io.LimitReader(u.Archive, u.Size+1))
-	if err == nil && n != u.Size {
-		err = fmt.Errorf("%w: wrong size", ErrUnshareable)
-	}
-	return errors.Join(err, file.Close())
 }
 
 // request describes the tree that a disk needs.
@@ -243,9 +186,6 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 // the number of the archive's segments (parts) that wouldn't have to be unpacked again. The caller must hold s.mu.
 func (s *Store) rate(it *item, a *archive, r request) int {
 	t := it.tree
-	if t == nil {
-		return 0
-	}
 	sameFiles := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
 
 	// A restarted job must see the same modification times as before, or tools like make would redo finished steps.

@@ -62,11 +62,10 @@ func pack(pairs ...string) []byte {
 
 type node struct {
 	*Store
-	t         *testing.T
-	disks     string
-	locked    map[string]bool
-	uploader  string
-	downloads int
+	t        *testing.T
+	disks    string
+	locked   map[string]bool
+	uploader string
 }
 
 func onNode(t *testing.T, test func(t *testing.T, n *node)) {
@@ -93,13 +92,22 @@ func (n *node) disk(id string) Disk {
 
 func (n *node) tryAdd(task string, archive []byte) (string, error) {
 	job, _, _ := strings.Cut(task, "_")
-	source := bytes.NewReader(archive)
-	dir, err := n.Add(n.t.Context(), n.disk(task), Upload{ID: fmt.Sprintf("%s-%x", n.uploader, sha256.Sum256(archive)), Size: source.Size(),
-		Archive: source, Job: job, MaxBytes: 1 << 20, Owner: runtime.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}})
-	if source.Len() == 0 {
-		n.downloads++
+	source, err := os.Create(filepath.Join(n.t.TempDir(), "archive"))
+	if err != nil {
+		return "", err
 	}
-	return dir, err
+	defer source.Close()
+	if _, err := source.WriteAt(archive, 0); err != nil {
+		return "", err
+	}
+
+	return n.Add(n.t.Context(), n.disk(task), Upload{
+		ID:       fmt.Sprintf("%s-%x", n.uploader, sha256.Sum256(archive)),
+		Archive:  source,
+		Job:      job,
+		MaxBytes: 1 << 20,
+		Owner:    runtime.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())},
+	})
 }
 
 func (n *node) add(task string, f files) string {
@@ -147,8 +155,8 @@ var original, edited = files{"p": "/", "p/a": "1", "p/b": "1"}, files{"p": "/", 
 func TestArraySharesOneTree(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		first := n.add("sweep_0", original)
-		if n.add("sweep_1", original) != first || n.add("single", original) != first || n.downloads != 1 {
-			t.Errorf("not shared, or downloaded %d times", n.downloads)
+		if n.add("sweep_1", original) != first || n.add("single", original) != first {
+			t.Error("not shared")
 		}
 		n.add("edit", edited)
 		n.check(first, original)
@@ -255,7 +263,7 @@ func TestVolumeIsSelfContained(t *testing.T) {
 func TestCleanup(t *testing.T) {
 	onNode(t, func(t *testing.T, n *node) {
 		running := n.add("one", original)
-		n.maxBytes = 2 * minItemBytes
+		n.maxBytes = minItemBytes
 		if _, err := n.tryAdd("two", edited.pack()); !errors.Is(err, ErrNoRoom) {
 			t.Errorf("over the limit: %v", err)
 		}

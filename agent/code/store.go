@@ -38,9 +38,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Store is a node's cache of uploaded code. It holds archives, as they were uploaded, and trees, which are unpacked
-// archives. It keeps track of which disks (the volumes of jobs) use each one. An item that no disk uses is idle, and
-// only idle items are evicted. All methods are safe for concurrent use.
+// Store is a node's cache of unpacked code. It keeps track of which disks (the volumes of jobs) use each item. An item
+// that no disk uses is idle, and only idle items are evicted. All methods are safe for concurrent use.
 type Store struct {
 	cfg      Config
 	maxBytes int64
@@ -50,8 +49,8 @@ type Store struct {
 	locks map[string]chan struct{} // the locks currently held, by key; each channel is closed on unlock
 }
 
-// item is a directory in the store that holds either an archive or a tree. Store.mu guards its fields, but whoever has
-// acquired the item may read contents without it.
+// item is a directory in the store that holds a tree. Store.mu guards its fields, but whoever has acquired the item may
+// read contents without it.
 type item struct {
 	contents
 	dir string
@@ -65,10 +64,6 @@ type item struct {
 
 // contents describes what an item holds.
 type contents struct {
-	// upload is the upload's ID if the item is an archive.
-	upload string
-
-	// These fields are set if the item is a tree.
 	tree          *tree
 	uploader, job string
 }

@@ -1,5 +1,6 @@
-// Package uploads stores directories uploaded for new instances as compressed archives on a server's disk. A node
-// fetches the archive before starting the instance.
+// Package uploads stores directories uploaded for new instances as compressed archives. A server receives an archive
+// from a client, and the node that starts the instance fetches a copy. Both transfers skip the chunks that the
+// receiver has from the same user's earlier uploads.
 package uploads
 
 import (
@@ -23,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/chunked"
+	"berth/internal/keylock"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -44,11 +46,12 @@ const (
 )
 
 // Store keeps archives in one directory. An archive that no instance needs becomes a spare, which is kept for a while
-// so that a job can be resubmitted. Its methods return API errors, and are safe for concurrent use.
+// so that a job can be resubmitted. Add and Read return API errors. All methods are safe for concurrent use.
 type Store struct {
-	dir    string
-	users  sync.Map   // maps each uploader to a *semaphore.Weighted that's held during an upload
-	moving sync.Mutex // held while turning archives into spares or back
+	dir      string
+	users    sync.Map      // maps each uploader to a *semaphore.Weighted that's held during an upload
+	fetching keylock.Locks // keyed by upload ID
+	moving   sync.Mutex    // held while turning archives into spares or back
 }
 
 // Open returns the store in dir, creating the directory if necessary. It deletes unfinished archives, since their
@@ -99,36 +102,56 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, storeError(err)
 	}
 
-	// The ID isn't known until the whole archive has been read, so write it under a temporary name.
-	name := filepath.Join(s.dir, unfinishedPrefix+uploader+rand.Text())
-	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	quotaLeft := model.MaxUserUploadBytes - used
+	draft, err := s.writeDraft(uploader, func(w io.Writer) (err error) {
+		size, err = s.copyArchive(w, archive, model.UploadGroup(uploader), quotaLeft)
+		return err
+	})
 	if err != nil {
 		return "", 0, storeError(err)
 	}
-	defer os.Remove(name) //nolint:errcheck // after the rename there is nothing to remove
+	defer s.discard(draft)
+
+	if !model.IsUploadID(draft.id) {
+		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
+	}
+
+	err = s.move(draft.name, draft.id)
+	return draft.id, size, storeError(err)
+}
+
+// draft is a complete archive that still has a temporary name, because its ID isn't known until it has been written.
+type draft struct{ name, id string }
+
+// writeDraft durably stores what write produces. Unless it fails, the caller must call discard.
+func (s *Store) writeDraft(uploader string, write func(io.Writer) error) (draft, error) {
+	d := draft{name: unfinishedPrefix + uploader + rand.Text()}
+	file, err := os.OpenFile(filepath.Join(s.dir, d.name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return draft{}, err
+	}
 
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), writeBufferBytes)
-	quotaLeft := model.MaxUserUploadBytes - used
-	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), quotaLeft)
+	err = write(out)
 	if err == nil {
 		err = out.Flush()
 	}
 	if err == nil {
 		err = file.Sync()
 	}
-	closeErr := file.Close()
-	if err := errors.Join(err, closeErr); err != nil {
-		return "", 0, storeError(err)
+	if err := errors.Join(err, file.Close()); err != nil {
+		s.discard(d)
+		return draft{}, err
 	}
 
-	id = uploader + hex.EncodeToString(sum.Sum(nil))
-	if !model.IsUploadID(id) {
-		return "", 0, model.InvalidField("uploader", "invalid value %.80q", uploader)
-	}
+	d.id = uploader + hex.EncodeToString(sum.Sum(nil))
+	return d, nil
+}
 
-	err = s.move(filepath.Base(name), id)
-	return id, size, storeError(err)
+// discard deletes a draft, unless it has been renamed.
+func (s *Store) discard(d draft) {
+	_ = os.Remove(filepath.Join(s.dir, d.name)) // if this fails, the next Open tries again
 }
 
 // eagerFile starts flushing each write to the disk right away, so that little is left for Sync to do.
@@ -241,8 +264,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 		return nil, model.InvalidField("id", "invalid upload ID %.80q", id)
 	}
 
-	s.restoreSpare(id)
-	file, err := os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
+	file, err := s.open(id)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").
 			Advise("Create a new instance to upload them again")
@@ -258,6 +280,12 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 		return nil, storeError(err)
 	}
 	return data[:n], nil
+}
+
+// open opens the archive with a valid ID. If the archive has become a spare, open restores it.
+func (s *Store) open(id string) (*os.File, error) {
+	s.restoreSpare(id)
+	return os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
 }
 
 // RemoveUnused turns the archives that aren't listed in needed into spares, and deletes the spares that are over their

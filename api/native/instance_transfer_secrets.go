@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"compress/gzip"
 	"context"
-	"io"
 	"maps"
 	"path"
 	"regexp"
@@ -134,38 +133,11 @@ func scanUpload(ctx context.Context, v *api.View, scanner *secretscan.Scanner, u
 	ctx, cancel := context.WithTimeout(ctx, secretscan.MaxTime)
 	defer cancel()
 
-	read := func(offset int64) ([]byte, error) {
-		return transfer.ReadUpload(ctx, v.Service.Cluster, upload, offset)
-	}
-	archive, err := gzip.NewReader(&chunkReader{read: read})
+	archive, err := gzip.NewReader(transfer.OpenUpload(ctx, v.Service.Cluster, upload))
 	if err != nil {
 		return err
 	}
 	return scanner.ScanTar(ctx, archive)
-}
-
-// chunkReader is an io.Reader that fetches its data in chunks by calling read. An empty chunk marks the end.
-type chunkReader struct {
-	read   func(offset int64) ([]byte, error)
-	offset int64
-	chunk  []byte // the unread part of the current chunk
-}
-
-func (r *chunkReader) Read(p []byte) (n int, err error) {
-	if len(r.chunk) == 0 {
-		r.chunk, err = r.read(r.offset)
-	}
-	if len(r.chunk) == 0 {
-		if err != nil {
-			return 0, err
-		}
-		return 0, io.EOF
-	}
-
-	n = copy(p, r.chunk)
-	r.chunk = r.chunk[n:]
-	r.offset += int64(n)
-	return n, nil
 }
 
 // transferredSettings returns all of the free-form text that an instance's new owner gets, joined into one string.

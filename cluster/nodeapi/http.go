@@ -2,6 +2,7 @@ package nodeapi
 
 import (
 	"context"
+	"io"
 	"net/http"
 
 	"berth/cluster/link"
@@ -11,13 +12,14 @@ import (
 
 // The HTTP paths of a Server's methods. Requests arrive over an established connection between two nodes.
 const (
-	pathAssignments = "/node/assignments"
-	pathReport      = "/node/report"
-	pathGoAhead     = "/node/go-ahead"
-	pathHeartbeat   = "/node/beat"
-	pathUpload      = "/node/upload"
-	pathInputs      = "/node/inputs"
-	pathBlob        = "/node/blob"
+	pathAssignments   = "/node/assignments"
+	pathReport        = "/node/report"
+	pathGoAhead       = "/node/go-ahead"
+	pathHeartbeat     = "/node/beat"
+	pathUpload        = "/node/upload"
+	pathUploadChanges = "/node/upload-changes"
+	pathInputs        = "/node/inputs"
+	pathBlob          = "/node/blob"
 )
 
 // ServerAddress is the network address at which a server listens for other nodes.
@@ -48,7 +50,7 @@ type Handler struct {
 
 // Size limits for request bodies.
 const (
-	MaxQuestionBytes  = 4 << 10 // for everything except reports and heartbeats
+	MaxQuestionBytes  = 4 << 10 // for everything except reports, heartbeats and lists of chunks
 	maxHeartbeatBytes = 1 << 20
 	maxReportBytes    = model.MaxReportBytes
 )
@@ -68,6 +70,9 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	upload := link.Handle(func(ctx context.Context, in uploadRequest) (link.RawBytes, error) {
 		return s.ReadUpload(ctx, in.Run, in.Offset)
 	})
+	uploadChanges := link.HandleDownload(func(ctx context.Context, in changesRequest, w io.Writer) error {
+		return s.ReadUploadChanges(ctx, in.Run, in.Known, w)
+	})
 	inputs := link.HandleDownload(s.ReadInputs)
 	blob := link.Handle(s.ReadBlob)
 	heartbeat := link.Handle(func(ctx context.Context, in model.Heartbeat) (ClusterInfo, error) {
@@ -83,6 +88,7 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle(pathReport, maxReportBytes, h.Reports.limit(s.node, report))
 	handle(pathGoAhead, MaxQuestionBytes, goAhead)
 	handle(pathUpload, MaxQuestionBytes, limitConcurrent(quota.uploads, upload))
+	handle(pathUploadChanges, maxChangesRequestBytes, limitConcurrent(quota.uploads, uploadChanges))
 	handle(pathInputs, MaxQuestionBytes, limitConcurrent(quota.inputs, inputs))
 	handle(pathBlob, MaxQuestionBytes, limitConcurrent(quota.blobs, blob))
 	handle(pathHeartbeat, maxHeartbeatBytes, limitConcurrent(quota.heartbeats, heartbeat))

@@ -2,6 +2,7 @@ package nodeapi
 
 import (
 	"context"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -44,6 +45,7 @@ func TestUploads(t *testing.T) {
 	for _, err := range []error{readError(s, "none"), readError(c.server("node-2"), "run-inst-0")} {
 		wantCode(t, err, model.CodeNotFound)
 	}
+	wantCode(t, c.server("node-2").ReadUploadChanges(t.Context(), "run-inst-0", nil, io.Discard), model.CodeNotFound)
 	view := assignments(t, s, gpu.Epoch{})
 	if !slices.Equal(view.Uploads, []string{upload.ID}) || view.Upsert[0].Spec.Upload == nil {
 		t.Errorf("before the start, the node needs %v", view.Uploads)

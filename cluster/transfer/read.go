@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -22,16 +23,18 @@ type Reader interface {
 const readTimeout = 30 * time.Second
 
 // ReadUpload returns up to model.MaxUploadChunk bytes of an upload, starting at offset, or no data at the end. It reads
-// the original on the server that received it if possible, and otherwise the backup. It returns model.CodeNotFound if
-// both are permanently gone.
+// the original on the server that received it if possible, and otherwise the backup, or the copy of a node that's
+// running a job with it. It returns model.CodeNotFound if all of them are permanently gone.
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
 	server := view.Node(upload.Node)
 	backup := state.BackupToRead(view, state.UploadOf(upload.ID))
 
 	// Without a backup, even a server that's marked unreachable is worth a try.
+	failure := model.Errorf(model.CodeNotFound, "uploaded files no longer exist").
+		Advise("Create a new instance to upload them again")
 	if server != nil && (server.Reachable || backup == nil) {
-		data, err := readOriginalUpload(ctx, c, upload, offset)
+		data, err := readUploadOn(ctx, c, server.ID, upload, offset)
 		code := model.CodeOf(err)
 		if err == nil || code == model.CodeInvalid {
 			return data, err
@@ -39,19 +42,56 @@ func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int6
 
 		// The original is permanently gone if the server says it doesn't have it, or if an operator has fenced the
 		// server (confirmed that nothing runs on it anymore).
-		temporary := code != model.CodeNotFound && server.FencedAt.IsZero()
-		if backup == nil && temporary {
-			return nil, model.Errorf(model.CodeUnavailable,
+		if code != model.CodeNotFound && server.FencedAt.IsZero() {
+			failure = model.Errorf(model.CodeUnavailable,
 				"can't read uploaded files from server %s, which has the only copy: %s",
 				server.Name, model.ErrorOf(err).Message)
 		}
 	}
 
-	if backup == nil {
-		return nil, model.Errorf(model.CodeNotFound, "uploaded files no longer exist").
-			Advise("Create a new instance to upload them again")
+	if backup != nil {
+		return readBackup(ctx, c, backup, offset, upload.Size)
 	}
-	return readBackup(ctx, c, backup, offset, upload.Size)
+
+	holder := state.UploadHolder(view, upload)
+	if holder == nil {
+		return nil, failure
+	}
+	data, err := readUploadOn(ctx, c, holder.ID, upload, offset)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil, failure // the server may still come back
+	}
+	return data, err
+}
+
+// OpenUpload returns a reader for a whole upload. It reads from the same places as ReadUpload.
+func OpenUpload(ctx context.Context, c Reader, upload *model.Upload) io.Reader {
+	return &partReader{read: func(offset int64) ([]byte, error) { return ReadUpload(ctx, c, upload, offset) }}
+}
+
+// partReader is an io.Reader that fetches its data in parts by calling read. An empty part marks the end.
+type partReader struct {
+	read   func(offset int64) ([]byte, error)
+	offset int64  // where the next part starts
+	unread []byte // the rest of the current part
+}
+
+func (r *partReader) Read(p []byte) (int, error) {
+	if len(r.unread) == 0 {
+		part, err := r.read(r.offset)
+		if err != nil {
+			return 0, err
+		}
+		if len(part) == 0 {
+			return 0, io.EOF
+		}
+		r.unread = part
+		r.offset += int64(len(part))
+	}
+
+	n := copy(p, r.unread)
+	r.unread = r.unread[n:]
+	return n, nil
 }
 
 // CheckUpload returns the error that ReadUpload would, without transferring any data.
@@ -60,8 +100,8 @@ func CheckUpload(ctx context.Context, c Reader, upload *model.Upload) error {
 	return err
 }
 
-func readOriginalUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
-	node, err := c.Node(upload.Node)
+func readUploadOn(ctx context.Context, c Reader, nodeID string, upload *model.Upload, offset int64) ([]byte, error) {
+	node, err := c.Node(nodeID)
 	if err != nil {
 		return nil, err
 	}

@@ -49,6 +49,7 @@ func (c *conn) wake() {
 func (c *conn) send(data []byte) {
 	arrival := time.Now().Add(c.n.delay(c.path()))
 	c.peer.inbox = append(c.peer.inbox, packet{data, arrival})
+	c.n.received[c.path().To] += len(data)
 	c.peer.wake()
 }
 

@@ -41,8 +41,9 @@ type Network struct {
 	conns     map[*conn]bool
 	loss      map[Path]int // packet loss, in percent
 	states    map[netip.Addr]State
-	lost      int    // number of packets lost so far
-	lastPort  uint16 // counter for ephemeral ports
+	received  map[netip.Addr]int // bytes sent to each host so far
+	lost      int                // number of packets lost so far
+	lastPort  uint16             // counter for ephemeral ports
 }
 
 // New returns an empty network whose random delays and losses are derived from seed.
@@ -54,6 +55,7 @@ func New(seed uint64) *Network {
 		listeners: map[netip.AddrPort]*listener{},
 		conns:     map[*conn]bool{},
 		loss:      map[Path]int{},
+		received:  map[netip.Addr]int{},
 		states:    map[netip.Addr]State{},
 	}
 }
@@ -89,6 +91,13 @@ func (n *Network) Lost() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.lost
+}
+
+// Received returns how many bytes have been sent to a host so far.
+func (n *Network) Received(host netip.Addr) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.received[host]
 }
 
 func (n *Network) wakeReaders() {
