@@ -85,6 +85,8 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 	if err := t.stamp.apply(stored.Name()); err != nil {
 		return "", err
 	}
+
+	s.requestSpare(t, uploader, u.Archive.Name())
 	return t.dir, os.Rename(stored.Name(), disk.archivePath())
 }
 

@@ -85,7 +85,9 @@ func (n *node) restart(dir string) {
 
 func (n *node) disk(id string) Disk {
 	time.Sleep(time.Second)
+	n.mu.Lock() // Run reads n.locked with this lock held
 	n.locked[id] = true
+	n.mu.Unlock()
 	_ = os.Mkdir(filepath.Join(n.disks, id), 0o700)
 	return Disk{id, filepath.Join(n.disks, id)}
 }
@@ -279,5 +281,57 @@ func TestCleanup(t *testing.T) {
 		n.mu.Unlock()
 		time.Sleep(2 * maxIdleTime)
 		n.check(n.cfg.Dir, nil)
+	})
+}
+
+func TestEditBesideRunningJobUnpacksOnlyChanges(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		go n.Run(t.Context())
+		countTrees := func() int {
+			time.Sleep(2 * spareDelay)
+			synctest.Wait()
+			trees, _ := os.ReadDir(n.cfg.Dir)
+			return len(trees)
+		}
+
+		running := n.add("sweep_0", original)
+		started := n.check(running, original)
+		if got := countTrees(); got != 2 {
+			t.Fatalf("a running job has %d trees, want its own and a spare", got)
+		}
+
+		if n.add("sweep_1", original) != running || countTrees() != 2 {
+			t.Error("another task didn't share the tree and its spare")
+		}
+
+		// The links prevent the reuse of the inodes.
+		var unchanged []fs.FileInfo
+		paths, _ := filepath.Glob(n.cfg.Dir + "/*/content/p/b")
+		for _, path := range paths {
+			_ = os.Link(path, filepath.Join(t.TempDir(), "b"))
+			info, _ := os.Stat(path)
+			unchanged = append(unchanged, info)
+		}
+
+		next := n.add("edit", edited)
+		info, _ := os.Stat(next + "/p/b")
+		if !slices.ContainsFunc(unchanged, func(old fs.FileInfo) bool { return os.SameFile(old, info) }) {
+			t.Error("an unchanged file was unpacked again")
+		}
+		if !n.check(next, edited).After(started) || !n.check(running, original).Equal(started) {
+			t.Error("the edit isn't newer, or touched the running job's files")
+		}
+	})
+}
+
+func TestSpareStaysWithinTheLimit(t *testing.T) {
+	onNode(t, func(t *testing.T, n *node) {
+		n.maxBytes = minItemBytes
+		n.add("one", original)
+		go n.Run(t.Context())
+		time.Sleep(2 * spareDelay)
+		if got := n.size(); got > n.maxBytes {
+			t.Errorf("the store holds %d bytes, which is over its limit", got)
+		}
 	})
 }

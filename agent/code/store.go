@@ -41,8 +41,9 @@ type Config struct {
 // Store is a node's cache of unpacked code. It keeps track of which disks (the volumes of jobs) use each item. An item
 // that no disk uses is idle, and only idle items are evicted. All methods are safe for concurrent use.
 type Store struct {
-	cfg      Config
-	maxBytes int64
+	cfg           Config
+	maxBytes      int64
+	spareRequests chan spareRequest
 
 	mu    sync.Mutex
 	items map[*item]bool
@@ -78,7 +79,13 @@ func New(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("create code directory: %w", err)
 	}
 
-	s := &Store{cfg: cfg, maxBytes: maxStoreBytes, items: map[*item]bool{}, locks: map[string]chan struct{}{}}
+	s := &Store{
+		cfg:           cfg,
+		maxBytes:      maxStoreBytes,
+		spareRequests: make(chan spareRequest, maxSpareRequests),
+		items:         map[*item]bool{},
+		locks:         map[string]chan struct{}{},
+	}
 	entries, err := os.ReadDir(cfg.Dir)
 	if err != nil {
 		return s, err
@@ -95,8 +102,12 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Run deletes idle items until ctx is done. Every item is a cache of an upload, so nothing is lost.
+// Run adds spares and deletes idle items until ctx is done. Every item is a cache of an upload, so nothing is lost.
 func (s *Store) Run(ctx context.Context) {
+	var spares sync.WaitGroup
+	defer spares.Wait()
+	spares.Go(func() { s.addSpares(ctx) })
+
 	isDue := func(it *item) bool { // evict calls this only for idle items
 		return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0)
 	}
