@@ -135,6 +135,9 @@ func (r *runner) lockResources(in input) bool {
 func (p *preparer) prepareDisk(
 	ctx context.Context, image string, resources *containerspec.Resources, inputBytes *atomic.Int64,
 ) *failure {
+	stopPrefetch := p.prefetchUpload(ctx)
+	defer stopPrefetch()
+
 	if f := p.mountDisk(ctx, image, resources); f != nil {
 		return f
 	}

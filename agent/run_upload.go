@@ -10,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 
 	"berth/agent/code"
@@ -58,6 +59,27 @@ func (a *Agent) removeUploads() {
 
 	if err := a.uploads.RemoveUnused(needed); err != nil {
 		a.warn("failed to delete unused uploads; will retry", err)
+	}
+}
+
+// prefetchUpload starts to fetch the run's archive, so that it can arrive while the disk is being created. The caller
+// must call stop.
+func (p *preparer) prefetchUpload(ctx context.Context) (stop func()) {
+	if p.assignment.Spec.Upload == nil || p.agent.disk.IsFull() {
+		return func() {}
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var fetching sync.WaitGroup
+	fetching.Go(func() {
+		// After an error, provideUpload tries again and explains it.
+		if archive, err := p.fetchUpload(ctx); err == nil {
+			archive.Close()
+		}
+	})
+	return func() {
+		cancel()
+		fetching.Wait()
 	}
 }
 
