@@ -22,3 +22,9 @@ func WithUUIDLinks(t *testing.T, dir string) {
 	uuidLinks = dir
 	t.Cleanup(func() { uuidLinks = previous })
 }
+
+// Trim does the first step of an unmount, and returns the path of the volume's image.
+func (v *Volumes) Trim(id string) string {
+	v.trimFreeBlocks(id)
+	return v.imagePath(id + imageSuffix)
+}

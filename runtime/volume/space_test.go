@@ -136,3 +136,25 @@ func TestAvailableSpace(t *testing.T) {
 	}
 	f.mustRemove("vol")
 }
+
+// Discarding all free blocks would make the end of every job take time in proportion to its volume's size.
+func TestTrimSkipsUnwrittenSpace(t *testing.T) {
+	const sizeMiB, fileMiB = 1024, 16
+	f := newFixture(t)
+	dir := f.mustMount("vol", sizeMiB)
+
+	file := filepath.Join(dir, "deleted")
+	writeErr := os.WriteFile(file, make([]byte, fileMiB<<20), 0o600)
+	if err := errors.Join(writeErr, f.Sync(t.Context(), "vol"), os.Remove(file)); err != nil {
+		t.Fatal(err)
+	}
+
+	var image unix.Stat_t
+	if err := unix.Stat(f.Trim("vol"), &image); err != nil {
+		t.Fatal(err)
+	}
+	trimmedMiB := sizeMiB - image.Blocks*512>>20
+	if trimmedMiB < fileMiB-1 || trimmedMiB > sizeMiB/4 {
+		t.Errorf("trimmed %d MiB after deleting a file of %d MiB", trimmedMiB, fileMiB)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"time"
 	"unsafe"
@@ -194,28 +193,77 @@ func (v *Volumes) trimFreeBlocks(id string) {
 	if err != nil || !mounted {
 		return
 	}
-	if err := trimFilesystem(v.mountPath(id)); err != nil {
+	if err := trimFilesystem(v.mountPath(id), v.imagePath(id+imageSuffix)); err != nil {
 		v.log.Debug("failed to trim volume", "volume", id, "error", err)
 	}
 }
 
-// trimFilesystem discards all free blocks of the filesystem mounted at path, like fstrim.
-func trimFilesystem(path string) error {
+// trimFilesystem discards the free blocks of the filesystem mounted at path, like fstrim. It skips the parts of the
+// image that have never been written, which is most of a typical volume. Discarding those would take a request for
+// each block group, while deallocateUnwritten frees them in a few calls.
+func trimFilesystem(path, imagePath string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
 
+	image, err := os.Open(imagePath)
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+
 	// Without a sync, the blocks of recently deleted files still count as used. If it fails, we just trim less.
 	_ = unix.Syncfs(int(dir.Fd()))
 
-	// The FITRIM ioctl takes a struct fstrim_range, from linux/fs.h.
-	const fitrim = 0xc0185879
-	everything := struct{ start, length, smallest uint64 }{length: math.MaxUint64}
-	_, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), fitrim, uintptr(unsafe.Pointer(&everything)))
-	if errno != 0 {
-		return errno
+	written, err := writtenRanges(image)
+	if err != nil {
+		return err
+	}
+	for _, r := range written {
+		// The FITRIM ioctl takes a struct fstrim_range, from linux/fs.h.
+		const fitrim = 0xc0185879
+		const minLength = 4096 // the kernel rejects less than a block
+		request := struct{ start, length, smallest int64 }{start: r.start, length: max(r.end-r.start, minLength)}
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, dir.Fd(), fitrim, uintptr(unsafe.Pointer(&request)))
+		if errno != 0 {
+			return errno
+		}
 	}
 	return nil
+}
+
+// blockGroupBytes is the size of an ext4 block group with 4 KiB blocks.
+const blockGroupBytes = 128 * mebibyte
+
+// byteRange is a part of an image. It doesn't include end.
+type byteRange struct{ start, end int64 }
+
+// writtenRanges returns ranges that cover all of an image's data. No two are in the same block group, because older
+// kernels skip a group once any part of it has been trimmed.
+func writtenRanges(image *os.File) ([]byteRange, error) {
+	var ranges []byteRange
+	var offset int64
+	for {
+		start, err := image.Seek(offset, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // there's no more data
+			return ranges, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		offset, err = image.Seek(start, unix.SEEK_HOLE)
+		if err != nil {
+			return nil, err
+		}
+
+		last := len(ranges) - 1
+		if last >= 0 && (ranges[last].end-1)/blockGroupBytes == start/blockGroupBytes {
+			ranges[last].end = offset
+		} else {
+			ranges = append(ranges, byteRange{start, offset})
+		}
+	}
 }
