@@ -59,6 +59,39 @@ var rows = []row{
 		plotted: true,
 	},
 	{
+		name:     "worker-run",
+		what:     "Trivial job on a busy worker",
+		baseline: "`ctr run`",
+		method: "The client talks to a server, and the job runs on a worker. " +
+			"Another job has been running on the worker's other GPU for 3 seconds.",
+		goal: 1.5,
+	},
+	{
+		name:     "worker-rerun",
+		what:     "Rerun on a busy worker",
+		baseline: "rsync + `ctr run`",
+		method: "That running job uses the previous version of the code, which is the only one that the worker has. " +
+			"rsync sends from the server to a daemon on the worker.",
+		goal: 2,
+	},
+	{
+		name:     "worker-idle-gpu",
+		what:     "GPU idle on a busy worker",
+		baseline: "`ctr run`",
+		method:   "The array runs on that worker, with a new version of the code.",
+		goal:     2,
+	},
+	{
+		name:     "worker-bytes",
+		what:     "A worker's traffic for one edited line",
+		baseline: "rsync",
+		method: "Both directions of its network interface, from the edit until it has cleaned up after a 4-second job. " +
+			"A job that has to queue, or runs for an hour, also gets a [backup](internals/rules/backups.md#uploads) " +
+			"of its whole upload.",
+		goal: 5,
+		unit: byteCount,
+	},
+	{
 		name:     "sweep",
 		what:     "200 one-second jobs on 8 GPUs",
 		baseline: "Nomad",

@@ -21,6 +21,7 @@ type step struct {
 var steps = []step{
 	{name: "run", measure: measureRun},
 	{name: "edit", measure: measureEditLoop},
+	{name: "worker", measure: measureWorker},
 	{name: "sweep", measure: measureSweep},
 	{name: "containers", measure: countContainers},
 	{name: "history", measure: measureHistory},
