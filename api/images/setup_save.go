@@ -2,11 +2,9 @@ package images
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strings"
 
 	"berth/api"
@@ -15,7 +13,6 @@ import (
 	"berth/model/setupcache"
 	"berth/runtime/archive"
 	"berth/state"
-	"berth/state/memdb"
 )
 
 // A setup is a job that runs the setup commands in berth.yaml. This file saves its container as an image, for later
@@ -25,12 +22,6 @@ import (
 //     called an update.
 //   - A partial image is saved from a setup that failed. It can only serve as a starting image.
 //   - The report is a file that the setup leaves in its container, which describes what it did.
-
-// maxUnusedSetups is how many setup images a member keeps in a workspace, besides those that instances need.
-const maxUnusedSetups = 10
-
-// maxPartialSetups is how many partial images a member keeps in a workspace.
-const maxPartialSetups = 3
 
 // SaveSetup saves the container of a setup job as an image, and has the state release the instances that wait for it.
 // It evicts older setup images to make space. v's caller must be the job's submitter.
@@ -60,7 +51,7 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 	}
 	defer release()
 
-	image, notices, err := saveWithEviction(ctx, v, c, report.Env)
+	image, notices, err := saveWithEviction(ctx, v, c, report.Env, estimateImageBytes(v, job))
 	if err != nil {
 		return err
 	}
@@ -143,95 +134,6 @@ func HasFailedRun(v *api.View, job *model.Instance) bool {
 func ProposeAsLeader(ctx context.Context, v *api.View, cmd state.Command) error {
 	_, err := v.Service.Cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem, RequestID: api.NewID()})
 	return err
-}
-
-// saveWithEviction saves a setup's container on its node. Each time the node runs out of space, it evicts half of the
-// unused setup images and tries again. notices holds what the user should know about the save.
-func saveWithEviction(
-	ctx context.Context, v *api.View, c Container, env []string,
-) (image model.NodeImage, notices []string, err error) {
-	owner := oci.Scope{Workspace: c.Instance.Workspace, Owner: c.Instance.Owner}
-	stored := NameBeingSaved(v, c.Instance)
-
-	var saved model.SavedImage
-	var stranded []string // finished jobs that can't restart, because their image was evicted
-	unused := unusedSetups(v, owner)
-	keep := maxUnusedSetups - 1 // the new image is unused too
-	if HasFailedRun(v, c.Instance) {
-		// A partial image must not push out one that jobs can use, so it only evicts other partial images.
-		unused = slices.DeleteFunc(unused, isCompleteSetup)
-		keep = maxPartialSetups - 1
-	}
-
-	for {
-		for len(unused) > keep {
-			stranded = append(stranded, evict(ctx, v, c.Agent, owner, unused[0])...)
-			unused = unused[1:]
-		}
-
-		saved, err = saveOnNode(ctx, v, c, stored, env)
-		if !model.IsOutOfImageSpace(err) || len(unused) == 0 {
-			break
-		}
-		keep = len(unused) / 2
-	}
-	if err != nil {
-		return image, nil, err
-	}
-
-	if notice := noticeForSave(&saved, c.Spec.DataDir()); notice != "" {
-		notices = append(notices, notice)
-	}
-	if len(stranded) > 0 {
-		notices = append(notices, "removed your least recently used setup images to make room, "+
-			"so these finished jobs can no longer be restarted: "+listPaths("", stranded))
-	}
-	return saved.Image, notices, nil
-}
-
-// isCompleteSetup reports whether a setup image comes from a setup that succeeded. A partial image has no key.
-func isCompleteSetup(name *model.ImageName) bool { return name.Setup.Key != "" }
-
-// unusedSetups returns the setup images that no instance needs and that the caller can evict, in the order of eviction.
-func unusedSetups(v *api.View, owner oci.Scope) []*model.ImageName {
-	unused := slices.DeleteFunc(v.SetupImages(owner), func(n *model.ImageName) bool {
-		inUse := memdb.First(state.ImageUsers(v, n)) != nil
-
-		// An instance can only evict its own images, so that a container can't push out its owner's.
-		fromInside := v.Caller.Instance != ""
-		return inUse || (fromInside && n.SavedBy != v.Caller.Instance)
-	})
-
-	// Images that were saved from inside an instance go first. Within each group, the least recently used image goes
-	// first, which is the one that expires soonest.
-	group := func(n *model.ImageName) int {
-		if savedFromInside := n.SavedBy != ""; savedFromInside {
-			return 0
-		}
-		return 1
-	}
-	slices.SortFunc(unused, func(a, b *model.ImageName) int {
-		return cmp.Or(cmp.Compare(group(a), group(b)), a.ExpiresAt.Compare(b.ExpiresAt))
-	})
-	return unused
-}
-
-// evict removes a setup image, unless the state refuses because something needs it. Other nodes delete their copies
-// later. It returns the names of the finished jobs that can no longer restart.
-func evict(
-	ctx context.Context, v *api.View, agent model.NodeService, owner oci.Scope, name *model.ImageName,
-) (stranded []string) {
-	_, image := oci.CutScope(name.Reference)
-	removal := setImageNames(owner, []state.NamedImage{{Reference: image}})
-	if err := ProposeAsLeader(ctx, v, removal); err != nil {
-		return nil
-	}
-	_ = agent.RemoveImage(ctx, name.Reference) // this node may not have it
-
-	for job := range v.FinishedJobsOf(name) {
-		stranded = append(stranded, job.Name)
-	}
-	return stranded
 }
 
 // maxReportBytes limits what a container can make the server hold in memory.

@@ -141,7 +141,7 @@ func (a *saveAttempts) add(err error, now time.Time) (why string) {
 		return "gave up after " + words.Duration(maxUnavailable) + ": " + problem.Message
 	}
 
-	// A lack of space is final right away, because SaveSetup has already freed all the space that it could.
+	// A lack of space is final right away, because SaveSetup has already made any evictions that could help.
 	a.failures++
 	if a.failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
 		return problem.Message
