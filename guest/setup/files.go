@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"berth/model/setupcache"
 )
 
@@ -133,7 +135,7 @@ func move(from, to string) error {
 }
 
 // copyEntry copies a regular file, a symlink, or a directory without its contents. The copy has the same permissions
-// and, if this process is root, the same owner. modTime becomes the copy's modification time if it's a regular file.
+// and, if this process is root, the same owner. modTime becomes the copy's modification time unless it's a directory.
 func copyEntry(from, to string, modTime time.Time) error {
 	info, err := os.Lstat(from)
 	if err != nil {
@@ -166,12 +168,25 @@ func copyEntry(from, to string, modTime time.Time) error {
 		if err := os.Symlink(target, to); err != nil {
 			return err
 		}
+		if err := setLinkTime(to, modTime); err != nil {
+			return err
+		}
 	default:
 		// Skip special files. Sockets and pipes are useless without the processes that created them.
 		return nil
 	}
 
 	return copyOwner(from, to)
+}
+
+// setLinkTime is like os.Chtimes, but changes a symlink instead of its target.
+func setLinkTime(name string, modTime time.Time) error {
+	t := unix.NsecToTimespec(modTime.UnixNano())
+	err := unix.UtimesNanoAt(unix.AT_FDCWD, name, []unix.Timespec{t, t}, unix.AT_SYMLINK_NOFOLLOW)
+	if err != nil {
+		return &fs.PathError{Op: "utimensat", Path: name, Err: err}
+	}
+	return nil
 }
 
 // copyOwner gives the file or symlink to the same owner as from. It does nothing unless this process is root.

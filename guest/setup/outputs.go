@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"berth/model/setupcache"
 )
@@ -22,6 +23,9 @@ type manifest struct {
 	// Outputs is in the order in which to apply the changes. For each of the two directories, deletions come first, and
 	// a new subdirectory comes before its contents.
 	Outputs []output
+
+	// RestoredAt is the modification time of the restored files. It's only set in a volume's record (see restore.go).
+	RestoredAt time.Time `json:",omitzero"`
 
 	// baseline is only set if later runs of an incremental setup can start from this image (see update.go).
 	baseline

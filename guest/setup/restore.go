@@ -21,7 +21,8 @@ import (
 // version (a hash of its content) matches the record, or matches the file that the setup started from. Any other file
 // belongs to the user.
 
-// recordName is the name of the record in the data directory, which is where the volume is mounted.
+// recordName is the name of the record in the data directory, which is where the volume is mounted. The node
+// reads the record too (see runtime/outputs/restored.go).
 const recordName = ".berth-setup.json"
 
 // Restore puts the files that the image's setup built into workDir and the data directory. It never replaces a file
@@ -98,6 +99,7 @@ func (l layout) applyManifest(previous *manifest) error {
 	if err := durablefile.SyncFilesystem(l.workDir); err != nil {
 		return err
 	}
+	built.RestoredAt = r.now
 	return writeJSON(l.recordPath(), built)
 }
 
@@ -138,7 +140,7 @@ type restorer struct {
 	firstRestore bool
 
 	// now becomes the modification time of every restored file, so that make doesn't consider any of them older than
-	// the uploaded sources or each other.
+	// the uploaded sources or each other. The node also uses it to keep these files out of a job's results.
 	now time.Time
 }
 

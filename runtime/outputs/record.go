@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -62,6 +63,8 @@ type volume struct {
 	budget int // how many more entries may be read in search of outputs
 	// hidden has the hidden entries that searches have skipped so far, if they may hold the job's work.
 	hidden map[string]bool
+	// restoration is readRestoration, but only reads the file once.
+	restoration func() restoration
 }
 
 // hasJob reports whether a job has started on the volume, and Reset hasn't been called since.
@@ -70,6 +73,7 @@ func (r *record) hasJob() bool { return !r.Since.IsZero() }
 // openVolume opens the volume mounted at dir. The caller must close it.
 func openVolume(dir string) (*volume, error) {
 	v := &volume{dir: dir, budget: maxSearchedEntries, hidden: map[string]bool{}}
+	v.restoration = sync.OnceValue(v.readRestoration)
 
 	data, err := tenantfiles.ReadFile(dir, recordFile, maxRecordBytes)
 	if err == nil {

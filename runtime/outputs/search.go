@@ -138,7 +138,7 @@ func (v *volume) isNew(name string, info fs.FileInfo) bool {
 	if isWithin(name, rootLayer) && info.ModTime().Before(v.Since) && !isWithin(v.Job.pathOf(name), v.Job.WorkDir) {
 		return false
 	}
-	return !changedAt(info).Before(v.Since)
+	return !changedAt(info).Before(v.Since) && !v.restoration().wrote(info)
 }
 
 // changedAt returns a file's ctime. Unlike the modification time, it's new after tar, cp -p and mv.
