@@ -137,6 +137,11 @@ func (m listedModel) describe() map[string]any {
 		fields[name] = value
 	}
 
+	// Some servers say whether the model is loaded. That's no longer true once the server has stopped.
+	if m.service.Status != model.StatusRunning {
+		delete(fields, "status")
+	}
+
 	fields["id"] = m.name
 	fields["object"] = "model"
 	fields["created"] = m.service.CreatedAt.Unix()
