@@ -106,7 +106,10 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 			return reason
 		}
 		if largest == 0 {
-			text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(nodes, name))
+			text := inventory(nodes, name)
+			if hasGPUs := text != name+hasNoGPUs; hasGPUs {
+				text = fmt.Sprintf("no node has %s; %s", kindText(d, 0), text)
+			}
 			if needsMissingSlice(nodes, d) {
 				text += ". Request another GPU type, or ask an admin to create a MIG slice with this profile"
 			}
@@ -154,6 +157,9 @@ func needsMissingSlice(nodes []nodeState, d *demand) bool {
 	return true
 }
 
+// hasNoGPUs ends the inventory of nodes without any GPUs.
+const hasNoGPUs = " has no GPUs"
+
 // inventory lists the nodes' devices by type, in a sentence that starts with subject, such as "the cluster".
 func inventory(nodes []nodeState, subject string) string {
 	devices := map[string]int{}    // usable devices, keyed by type
@@ -181,7 +187,7 @@ func inventory(nodes []nodeState, subject string) string {
 	}
 
 	if len(devices)+len(unusable) == 0 {
-		return subject + " has no GPUs"
+		return subject + hasNoGPUs
 	}
 
 	var parts []string

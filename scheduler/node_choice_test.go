@@ -131,7 +131,7 @@ func TestReasons(t *testing.T) {
 		{"kind absent", []NodeInfo{newTestNode("a", a100, 8), newTestNode("b", t4, 2), newTestNode("c", t4, 2)}, Request{Resources: gpus(1, "h100")},
 			CodeKindAbsent, "no node has H100; the cluster has 8 × A100-SXM4-80GB on 1 node, 4 × T4 on 2 nodes"},
 		{"no GPUs at all", []NodeInfo{newTestNode("a", "", 0)}, Request{Resources: gpus(1, "")},
-			CodeKindAbsent, "no node has GPUs; the cluster has no GPUs"},
+			CodeKindAbsent, "the cluster has no GPUs"},
 		{"memory of the device", []NodeInfo{newTestNode("a", a100, 1)},
 			Request{Resources: model.Resources{GPUCount: 1, GPUType: "a100|h100", GPUMemoryMiB: 81920}},
 			CodeKindAbsent, "no node has A100 or H100 with at least 80 GiB; the cluster has 1 × A100-SXM4-80GB on 1 node"},
