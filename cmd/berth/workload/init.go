@@ -22,7 +22,8 @@ func initCommand(a *cli.App) *cobra.Command {
 		Long: `Create a berth.yaml that installs the dependencies of the project in the current
 directory. Detects uv, pip, conda, pixi and Poetry, and never overwrites an existing file.
 
-The new file counts as approved, so running it uploads this directory without asking.`,
+The new file counts as approved, so running it uploads this directory without asking.
+If you change its image, berth asks for your approval.`,
 		Example: `  berth init
   berth init --image pytorch/pytorch:2.11.0-cuda12.8-cudnn9-runtime --print`,
 	}
