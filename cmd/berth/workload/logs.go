@@ -159,6 +159,8 @@ func followLogs(
 		return err
 	}
 
+	noteAwaitedSetup(ctx, a, cl, job)
+
 	out := newJobOutput(a, cl, inst)
 	defer out.close()
 
@@ -210,4 +212,17 @@ func followLogs(
 	out.finish(ctx)
 	a.PrintNote("%s", stateText(ended))
 	return nil
+}
+
+// noteAwaitedSetup says how to follow the setup that job is waiting for, if any. A setup can take many minutes, and
+// job has no logs until then.
+func noteAwaitedSetup(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) {
+	if job.SetupJob == "" {
+		return
+	}
+	setup, err := cl.Instances.Get(ctx, job.SetupJob)
+	if err != nil || !isUnfinished(setup) {
+		return // the job's status says what became of the setup
+	}
+	a.PrintNote("%s starts after its setup. To follow the setup: berth logs -f %s", job.Name, setup.Name)
 }

@@ -29,6 +29,9 @@ type setup struct {
 	planned *model.Instance              // the result of a dry run of request
 	files   setupcache.Tree              // the local files that would be uploaded
 
+	// hasDefaultStorage is set if berth.yaml leaves the setup's storage to berth.
+	hasDefaultStorage bool
+
 	// usable is the newest cached image that matches the files, or nil if there is none.
 	usable *setupcache.CachedSetup
 }
@@ -45,12 +48,13 @@ func (n *createFlags) findSetup(
 	if err != nil {
 		return nil, err
 	}
+	hasDefaultStorage := request.Resources.StorageMiB == nil // planSetup fills it in
 	planned, err := planSetup(ctx, cl, request, n.request.Resources.StorageMiB)
 	if err != nil {
 		return nil, n.setupError(err)
 	}
 
-	s := &setup{request: request, planned: planned, files: upload.Tree()}
+	s := &setup{request: request, planned: planned, files: upload.Tree(), hasDefaultStorage: hasDefaultStorage}
 	keepsVolume := model.KeepsVolume(n.request.Kind, n.request.Volume != "")
 	for _, cached := range planned.Plan.CachedSetups {
 		// Skip an image whose setup wrote to the directory where this instance mounts its volume. If that volume is

@@ -86,7 +86,7 @@ func (n *createFlags) startSetup(
 	r.WorkDir = receiver.WorkDir
 	r.Provenance = nil // hide the Git commit from the setup, because other commits will reuse its image
 
-	job, err := n.createOrJoinSetup(ctx, a, cl, &r, s.planned.Plan)
+	job, err := n.createOrJoinSetup(ctx, a, cl, &r, s)
 	if err != nil {
 		return nil, fmt.Errorf("start setup: %w", err)
 	}
@@ -98,7 +98,7 @@ func (n *createFlags) startSetup(
 
 // createOrJoinSetup returns the setup job with r's name, which it creates unless one is in progress.
 func (n *createFlags) createOrJoinSetup(
-	ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest, plan *model.InstancePlan,
+	ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest, s *setup,
 ) (*model.Instance, error) {
 	job, err := n.joinSetup(ctx, a, cl, r.Name)
 	if job != nil || err != nil {
@@ -107,7 +107,7 @@ func (n *createFlags) createOrJoinSetup(
 
 	// Check the disk space only for a new job. If one is in progress, it may be using the space that seems to be
 	// missing.
-	if err := checkSetupSpace(a, plan); err != nil {
+	if err := checkSetupSpace(a, s.planned.Plan); err != nil {
 		return nil, err
 	}
 
@@ -118,6 +118,7 @@ func (n *createFlags) createOrJoinSetup(
 			startsFrom = "to update your last environment"
 		}
 		a.PrintNote("Running the setup in %s %s, as job %s", berthFileName, startsFrom, job.Name)
+		s.noteStorage(a)
 		return job, nil
 	}
 	if model.CodeOf(createErr) != model.CodeExists {

@@ -7,6 +7,7 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/internal/message"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -59,6 +60,15 @@ func defaultSetupStorage(freeMiB int64, instanceMiB *int64) int64 {
 		mib = max(mib, min(*instanceMiB, freeMiB))
 	}
 	return max(mib, minSetupStorageMiB)
+}
+
+// noteStorage tells the user how much storage berth has chosen for the setup. It can be half of the node's free
+// space, which other jobs and setups can't use in the meantime.
+func (s *setup) noteStorage(a *cli.App) {
+	if s.hasDefaultStorage {
+		a.PrintNote("It reserves %s of disk space while it runs. To change that, add storage to the setup in %s",
+			words.Size(s.planned.Resources.StorageMiB), berthFileName)
+	}
 }
 
 // checkSetupSpace fails if the node can't save a setup's image, and warns if it may not be able to.
