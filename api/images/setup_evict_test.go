@@ -85,7 +85,8 @@ func TestSaveEvictsOnlyWhatHelps(t *testing.T) {
 				image := setupcache.ImageName("demo", fmt.Sprint("job", i))
 				named := state.NamedImage{Reference: image, Digest: apitest.Digest, Setup: &model.SetupImage{Key: "k"}}
 				command := setImageNames(owner, []state.NamedImage{named})
-				if _, err := v.Service.Cluster.Propose(t.Context(), command, statetest.Admin(apitest.Admin)); err != nil {
+				_, err := v.Service.Cluster.Propose(t.Context(), command, statetest.Admin(apitest.Admin))
+				if err != nil {
 					t.Fatal(err)
 				}
 				if i < test.onNode {
