@@ -125,8 +125,11 @@ func (fixedVersion) Shutdown() nvml.Return { return nvml.SUCCESS }
 func (k fixedVersion) SystemGetDriverVersion() (string, nvml.Return) { return k.version, nvml.SUCCESS }
 
 // containerMounts returns the mounts for a driver file. A library is mounted under its soname, because the container
-// doesn't have the usual symlink to it.
+// doesn't have the usual symlink to it. A program is mounted in /usr/bin, because the container has its own PATH.
 func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
+	if dir := path.Base(path.Dir(f.Target)); dir == "bin" || dir == "sbin" {
+		return []gpu.DriverFile{{Source: f.Source, Target: path.Join("/usr/bin", path.Base(f.Target))}}
+	}
 	if !strings.Contains(path.Base(f.Target), ".so.") {
 		return []gpu.DriverFile{f}
 	}

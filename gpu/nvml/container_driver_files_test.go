@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -97,6 +98,28 @@ func TestDriverFiles(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, files); diff != "" || problem.Message != "" {
 		t.Errorf("problem %q (-want +got):\n%s", problem, diff)
+	}
+}
+
+// Cloud images keep the driver's programs in a directory such as /usr/local/nvidia/bin, which isn't in an image's PATH.
+func TestDriverProgramsAreInThePath(t *testing.T) {
+	root := t.TempDir()
+	fakeDriver(t, root)
+	fakeNodes(t, root)
+
+	const dir = "/usr/local/nvidia/bin"
+	program := root + dir + "/nvidia-smi"
+	if err := os.MkdirAll(root+dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(root+"/usr/bin/nvidia-smi", program); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+
+	files, _ := discoverFiles(root, fakeVersion)
+	if want := (gpu.DriverFile{Source: program, Target: "/usr/bin/nvidia-smi"}); !slices.Contains(files, want) {
+		t.Errorf("%v isn't among the mounts %v", want, files)
 	}
 }
 
