@@ -237,7 +237,13 @@ func TestJudgements(t *testing.T) {
 			m.files["/usr/bin/nvidia-smi"] = ""
 			m.answers["nvidia-smi"] = "Enabled\n"
 		}, nil},
-		"libraries of Debian":  {func(m *machine) { moveLibraries(m, library+"nvidia/current/") }, nil},
+		"libraries of Debian": {func(m *machine) { moveLibraries(m, library+"nvidia/current/") }, nil},
+		"links to libraries elsewhere": {func(m *machine) {
+			moveLibraries(m, "/usr/local/nvidia/lib64/")
+			for _, name := range []string{"libcuda", "libnvidia-ml"} {
+				m.links[library+name+".so.1"] = "../../local/nvidia/lib64/" + name + ".so.535.129.03"
+			}
+		}, nil},
 		"libraries of Red Hat": {func(m *machine) { moveLibraries(m, "/usr/lib64/") }, nil},
 
 		"disk is full": {disk("/var/lib/berth", func(fs *Filesystem) { fs.Free = 100 * mib }), map[string]want{"disk-data": {fail, "100 MiB of 500 GiB"}}},

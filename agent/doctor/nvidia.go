@@ -183,11 +183,13 @@ func (e *checker) checkDriverLibraries(version string) {
 		hasSoname := false
 		for _, dir := range libraryDirs {
 			for _, file := range e.glob(dir + "/" + library.name + ".so.*") {
-				base := filepath.Base(file)
-				if base == library.name+".so.1" {
+				if filepath.Base(file) == library.name+".so.1" {
 					hasSoname = true
 				}
-				if v := driverVersion.FindString(base); v != "" {
+
+				// The file with the version in its name can be in any directory, as long as a link leads there.
+				target, _ := filepath.EvalSymlinks(e.path(file)) // a broken link has no version
+				if v := driverVersion.FindString(filepath.Base(target)); v != "" && !slices.Contains(versions, v) {
 					versions = append(versions, v)
 				}
 			}
