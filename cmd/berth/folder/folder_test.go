@@ -75,14 +75,14 @@ func TestGrants(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "state"))
 	a, b := find(t, filepath.Join(top, "a")), find(t, filepath.Join(top, "b"))
 	for _, things := range [][]string{{"files"}, {"secret", "files"}} {
-		if err := a.Grant("image", things); err != nil {
+		if err := a.Approve("image", things); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := find(t, filepath.Join(top, "a")).Granted("image"); !slices.Equal(got, []string{"files", "secret"}) {
+	if got := find(t, filepath.Join(top, "a")).Approved("image"); !slices.Equal(got, []string{"files", "secret"}) {
 		t.Errorf("the image may have %q", got)
 	}
-	if got := slices.Concat(a.Granted("other"), b.Granted("image")); len(got) > 0 {
+	if got := slices.Concat(a.Approved("other"), b.Approved("image")); len(got) > 0 {
 		t.Errorf("another image, or the image of another folder, may have %q", got)
 	}
 
@@ -93,23 +93,23 @@ func TestGrants(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(top, "a"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got := a.Granted("image"); len(got) > 0 {
+	if got := a.Approved("image"); len(got) > 0 {
 		t.Errorf("in another directory at the same path, the image may have %q", got)
 	}
-	if err := a.Grant("image", []string{"files"}); err != nil || len(a.Granted("image")) == 0 {
-		t.Fatalf("%v, and the image may have %q", err, a.Granted("image"))
+	if err := a.Approve("image", []string{"files"}); err != nil || len(a.Approved("image")) == 0 {
+		t.Fatalf("%v, and the image may have %q", err, a.Approved("image"))
 	}
 	if err := os.WriteFile(a.grantsFile(), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := a.Granted("image"); len(got) > 0 {
+	if got := a.Approved("image"); len(got) > 0 {
 		t.Errorf("with a damaged file, the image may have %q", got)
 	}
 }
 
 func TestNoGrantsWithoutBirth(t *testing.T) {
 	f := &Folder{ID: "id", Path: filepath.Join(t.TempDir(), "missing"), state: t.TempDir()}
-	if err := f.Grant("image", []string{"files"}); err != nil || len(f.Granted("image")) > 0 {
-		t.Errorf("%v, and the image may have %q", err, f.Granted("image"))
+	if err := f.Approve("image", []string{"files"}); err != nil || len(f.Approved("image")) > 0 {
+		t.Errorf("%v, and the image may have %q", err, f.Approved("image"))
 	}
 }

@@ -85,8 +85,8 @@ func (n *createFlags) blameUpload(err error) error {
 
 // tryRequest does a dry run of r. Any error points to the lines in berth.yaml that caused it.
 func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
-	findsImage bool) (*model.Instance, error) {
-	planned, err := planInstance(ctx, cl, r, findsImage)
+	checkRegistry bool) (*model.Instance, error) {
+	planned, err := planInstance(ctx, cl, r, checkRegistry)
 	return planned, n.explainRefusal(ctx, cl, r, err)
 }
 
@@ -98,7 +98,7 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 	}
 
 	try := func(r model.CreateInstanceRequest) error {
-		planned, err := planInstance(ctx, cl, r, false /* findsImage */)
+		planned, err := planInstance(ctx, cl, r, false /* checkRegistry */)
 		if err != nil {
 			return err
 		}

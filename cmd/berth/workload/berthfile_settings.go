@@ -225,6 +225,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 			return err
 		}
 		from.override(&own)
+		n.fromFile.command = t.command
 		n.fromFile.settings = slices.Concat(n.fromFile.settings, t.settings)
 	}
 

@@ -37,8 +37,8 @@ func flagsOf(t *testing.T, settings string) requestFlags {
 	return *r
 }
 
-// TestGrantsOfFile checks that a person is asked about all that the file gives away, and not about the own flags.
-func TestGrantsOfFile(t *testing.T) {
+// TestPermissionsOfFile checks that a person is asked about all that the file gives away, and not about the own flags.
+func TestPermissionsOfFile(t *testing.T) {
 	template := &model.Template{Variables: []model.Variable{{Name: "key", Type: model.VarPublicKey}, {Name: "text", Type: model.VarString}}}
 	template.Secrets = []model.SecretRef{{Name: "OF_TEMPLATE"}}
 	template.Ports = []model.Port{{Name: "open", Publish: true}, {Name: "closed"}}
@@ -65,7 +65,7 @@ func TestGrantsOfFile(t *testing.T) {
 		typed := flagsOf(t, c.typed)
 		u := &createFlags{requestFlags: typed, file: &berthFile{}, fromFile: fileSettings{requestFlags: flagsOf(t, c.file)}, typed: typed.request}
 		var got []string
-		for _, g := range u.fileGrants(template) {
+		for _, g := range u.filePermissions(template) {
 			got = append(got, g.entry(strings.Join(g.names, ",")))
 		}
 		if strings.Join(got, "; ") != c.want {
@@ -74,10 +74,11 @@ func TestGrantsOfFile(t *testing.T) {
 	}
 }
 
-func TestLongestGrant(t *testing.T) {
+func TestLongestPermission(t *testing.T) {
 	a := &cli.App{Console: prompt.Console{Stderr: io.Discard}}
-	for length, shown := range map[int]bool{maxGrantText: true, maxGrantText + 1: false} {
-		err := (&createFlags{file: &berthFile{}}).showGrants(a, "image", []grant{{"secrets", []string{strings.Repeat("x", length)}}}, false)
+	for length, shown := range map[int]bool{maxPermissionText: true, maxPermissionText + 1: false} {
+		wanted := []permission{{"secrets", []string{strings.Repeat("x", length)}}}
+		err := (&createFlags{file: &berthFile{}}).showPermissions(a, "image", wanted, false)
 		if (err == nil) != shown {
 			t.Errorf("%d bytes: %v", length, err)
 		}

@@ -104,15 +104,15 @@ func approveStarter(a *cli.App, generated *starter.File) error {
 	// Approve each thing that the file requests: its commands, its directory and its GPU.
 	var approvals []string
 	add := func(kind string, names ...string) {
-		approvals = append(approvals, grant{kind, names}.entries()...)
+		approvals = append(approvals, permission{kind, names}.entries()...)
 	}
-	file.addSetupGrants(add)
+	file.addSetupPermissions(add)
 	for _, t := range file.tasks {
-		add(taskGrant, shellLine(t.command))
+		add(taskPermission, shellLine(t.command))
 	}
-	add(filesGrant, ".")
-	add(jobCostGrant, words.Count(starter.GPUs, "GPU"))
-	return dir.Grant(generated.Image, approvals)
+	add(filesPermission, ".")
+	add(jobCostPermission, words.Count(starter.GPUs, "GPU"))
+	return dir.Approve(generated.Image, approvals)
 }
 
 // noteCreated says what the new file does, and what to do next.

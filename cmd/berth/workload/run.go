@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,9 +19,11 @@ import (
 
 // runFlags holds the flags and working state of berth run, which starts a job.
 //
-// The job's settings come from two places: r.typed holds those from the command line, and r.fromFile holds those from
-// berth.yaml. They're merged into r.request. The blame methods add the responsible line of berth.yaml to an error. In
-// this file, a task is a named command in berth.yaml.
+// Cobra parses the flags into r.request. loadSettings saves a copy of them as r.typed, reads berth.yaml into r.file and
+// r.fromFile, and replaces r.request with the two merged. From then on, r.request is the job that will be submitted.
+// The other three are only consulted to find out where a setting came from.
+//
+// In this file, a task is a named command in berth.yaml.
 type runFlags struct {
 	createFlags
 	like string // value of --like: the job to copy the settings from
@@ -76,9 +77,6 @@ func runCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			if len(names) > 0 && r.request.Name != "" && r.like != "" {
-				return nameTwiceError(names[0], r.request.Name)
-			}
 			if r.detach && r.canceler.enabled {
 				return cli.Usagef("can't combine --cancel-on-exit with --detach")
 			}
@@ -141,21 +139,65 @@ func checkJobName(env local.Env, names, command []string) error {
 }
 
 // run builds a job from the flags and berth.yaml, and submits it. name is a task in berth.yaml, a name for the job, or
-// empty.
-func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, command []string) (err error) {
-	if err := r.readFile(a.Env); err != nil {
+// empty. args is what follows "--" on the command line.
+func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name string, args []string) error {
+	task, err := r.loadSettings(ctx, a, cl, name)
+	if err != nil {
 		return err
 	}
 
-	task := r.file.findTask(name)
-	if task == nil && name != "" && r.typed.Name != "" {
-		return nameTwiceError(name, r.typed.Name)
-	}
-	if err := r.buildRequest(a, model.KindJob, task); err != nil {
+	command, err := r.jobCommand(a.Env, task, args)
+	if err != nil {
 		return err
+	}
+	if task != nil {
+		name = model.Slugify(task.name)
+	}
+	if !r.hasSomethingToRun(command) {
+		return r.missingCommandError(name)
+	}
+
+	// Fill in the settings that only jobs have, and the defaults.
+	r.fromFile.array.mergeInto(&r.request)
+	r.array.mergeInto(&r.request)
+	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
+	r.request.Template.Name = cmp.Or(r.request.Template.Name, defaultJobTemplate)
+
+	if err := r.checkJob(ctx, a, cl, task, command); err != nil {
+		return err
+	}
+
+	// The server knows nothing about tasks, so refer to them by the names of their jobs.
+	for i, dependency := range r.request.After {
+		if r.file.findTask(dependency.Job) != nil {
+			r.request.After[i].Job = model.Slugify(dependency.Job)
+		}
+	}
+
+	if err := r.completeRequest(ctx, a, cl, command); err != nil {
+		return err
+	}
+	return r.submit(ctx, a, cl)
+}
+
+// loadSettings reads berth.yaml, and merges its settings with the flags into r.request. It returns the task that is
+// called name, or nil if there is none.
+func (r *runFlags) loadSettings(ctx context.Context, a *cli.App, cl *client.Client, name string) (*task, error) {
+	if err := r.readFile(a.Env); err != nil {
+		return nil, err
+	}
+
+	task := r.file.findTask(name)
+	namesJob := name != "" && task == nil
+	if namesJob && r.typed.Name != "" {
+		return nil, nameTwiceError(name, r.typed.Name)
+	}
+
+	if err := r.buildRequest(a, model.KindJob, task); err != nil {
+		return nil, err
 	}
 	if err := r.inherit(ctx, a, cl); err != nil { // does nothing unless berth is running inside an instance
-		return err
+		return nil, err
 	}
 
 	if r.file != nil {
@@ -165,53 +207,18 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 			a.PrintNote("Using settings from %s (pass -f %s to ignore them)", r.file.path, noFile)
 		}
 	}
+	return task, nil
+}
 
-	// A command from the command line starts in the uploaded copy of the current directory, but a task starts at the
-	// root of the upload. startDir is the local counterpart of that directory.
-	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
-	if task != nil {
-		name = model.Slugify(task.name)
-		r.fromFile.command = task.command
-		startDir = r.upload.dir
-		if err := r.upload.checkArguments(a.Env, command); err != nil {
-			return err
-		}
-		if command, err = appendArguments(task, command); err != nil {
-			return err
-		}
+// jobCommand returns the task's command with args added, or just args if t is nil.
+func (r *runFlags) jobCommand(env local.Env, t *task, args []string) ([]string, error) {
+	if t == nil {
+		return args, nil
 	}
-
-	r.request.Name = cmp.Or(r.typed.Name, name, r.randomName())
-	if err := r.chooseTemplate(name, command); err != nil {
-		return err
+	if err := r.upload.checkArguments(env, args); err != nil {
+		return nil, err
 	}
-	if err := r.mergeGroups(); err != nil {
-		return err
-	}
-
-	// Warn about likely mistakes.
-	noteSlurmScripts(a, startDir, command, r.request.JobArray != nil)
-	noteForeignVariables(a, shellLine(command), r.request.Env)
-	noteUnusedValues(a, &r.request, command)
-	r.noteMissingFiles(a, cl, command)
-
-	// Check that the template, the dependencies and the directory to upload are usable.
-	if err := r.checkTemplate(ctx, cl, command); err != nil {
-		return r.blameTemplate(err)
-	}
-	if err := r.checkAwaitedTasks(ctx, cl); err != nil {
-		return err
-	}
-	if r.upload.isFromFile() {
-		if _, err := r.upload.nameOnDisk(a.Env); err != nil {
-			return r.blameUpload(err)
-		}
-	}
-
-	if err := r.completeRequest(ctx, a, cl, command); err != nil {
-		return err
-	}
-	return r.submit(ctx, a, cl)
+	return appendArguments(t, args)
 }
 
 // randomName returns a new name for a job, such as python-k3tq for the image python:3.14.
@@ -230,164 +237,26 @@ func (r *runFlags) randomName() string {
 	return model.Slugify(base + "-" + rand.Text()[:4])
 }
 
-// chooseTemplate sets the default template if the request has none. It fails if the job has nothing to run.
-func (r *runFlags) chooseTemplate(name string, command []string) error {
-	request := &r.request
-	hasCommand := len(command) > 0 || len(request.Entrypoint) > 0
-	hasOwnTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
-	hasSomethingToRun := hasCommand || len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate
-	switch {
-	case hasSomethingToRun:
-		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
-	case len(r.file.taskNames()) > 0:
+// hasSomethingToRun reports whether the job has a command, or the user has typed a flag that can supply one.
+func (r *runFlags) hasSomethingToRun(command []string) bool {
+	if len(command) > 0 || len(r.request.Entrypoint) > 0 {
+		return true
+	}
+
+	// An image or a template can have a command of its own, and --var can set a template's image or command.
+	choseImage := r.typed.Image != ""
+	choseTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
+	setVariables := len(r.variables) > 0
+	return choseImage || choseTemplate || setVariables
+}
+
+// missingCommandError returns the error for a job that has nothing to run. name may be empty.
+func (r *runFlags) missingCommandError(name string) error {
+	if tasks := r.file.taskNames(); len(tasks) > 0 {
 		return cli.Usagef("missing task name or command after --").
-			Advise("Tasks in %s: %s", r.file.path, strings.Join(r.file.taskNames(), ", "))
-	default:
-		return cli.Usagef("missing command").
-			Advise("Add one after --, or define a task in %s. To rerun a finished job: `berth start %s`",
-				berthFileName, cmp.Or(name, "NAME"))
+			Advise("Tasks in %s: %s", r.file.path, strings.Join(tasks, ", "))
 	}
-	return nil
-}
-
-// mergeGroups merges the array settings from berth.yaml and the flags into the request, and validates the array and
-// gang settings.
-func (r *runFlags) mergeGroups() error {
-	if r.request.HasLauncher && r.request.Ranks == 0 {
-		return r.blame(cli.Usagef("--launcher requires --gang"), "launcher")
-	}
-
-	r.fromFile.array.mergeInto(&r.request)
-	r.array.mergeInto(&r.request)
-	mergedErr := checkArray(r.request.JobArray)
-
-	// Blame berth.yaml only if its settings are invalid even without the flags. If the flags have corrected them,
-	// mergedErr is nil, and so is the result of blame.
-	fileIsInvalid := checkArray(r.fromFile.array.applyTo(nil)) != nil
-	if fileIsInvalid {
-		return r.blame(mergedErr, "array", "sweep")
-	}
-	return mergedErr
-}
-
-// checkTemplate refuses to run an interactive template's program, such as a notebook, as a job.
-func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command []string) error {
-	if len(command) > 0 {
-		return nil
-	}
-
-	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
-	if err != nil {
-		return err
-	}
-	if t.Kind != model.KindJob {
-		return cli.Usagef("template %s is for instances, not jobs", t.Name).
-			Advise("Add a command after --, or use `berth up`")
-	}
-	return nil
-}
-
-// checkAwaitedTasks fails if the job depends on a task that hasn't been run from this repository's berth.yaml. It also
-// replaces task names in the request's dependencies with the names of their jobs.
-func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) error {
-	scope := r.request.LocalFolder.Scope
-	for i, d := range r.request.After {
-		if r.file.findTask(d.Job) == nil {
-			continue
-		}
-
-		name := model.Slugify(d.Job)
-		r.request.After[i].Job = name
-		job, err := findOwn(client.WithScope(ctx, scope), cl, name)
-		if err != nil {
-			return err
-		}
-
-		// A dependency from berth.yaml must be a job from the same file. One from --after can be any job with the name.
-		declaredInFile := r.typed.After == nil
-		if job == nil || (declaredInFile && !r.isFromSameFile(job)) {
-			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory",
-				r.request.Name, d.Job).
-				Advise("Start it first: `berth run -d %s`", d.Job)
-		}
-	}
-	return nil
-}
-
-// submit creates the job and follows it.
-func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
-	// Do a dry run first, so that a prompt, setup or upload isn't wasted on a request that the server will refuse.
-	if r.dryRun || r.file != nil || r.upload.dir != "" {
-		planned, err := r.tryRequest(ctx, cl, r.request, r.dryRun /* findsImage */)
-		if err != nil {
-			return err
-		}
-		if r.dryRun {
-			return r.printPlan(ctx, a, cl, planned)
-		}
-		if err := refuseImpossible(planned); err != nil {
-			return r.explainRefusal(ctx, cl, r.request, err)
-		}
-
-		// Ask the user to approve what berth.yaml requests, such as access to files or an expensive job. Each such
-		// request is called a grant.
-		costs := r.jobCostGrants(a, planned)
-		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", costs...); err != nil {
-			return err
-		}
-	}
-
-	// The setup needs the image that the job would use. Looking it up must come after the user's approval.
-	var base model.RunSpec
-	if r.file != nil {
-		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
-		if err != nil {
-			return err
-		}
-		base = planned.Plan.Spec
-	}
-	if err := r.uploadWithSetup(ctx, a, cl, &base); err != nil {
-		return err
-	}
-
-	job, err := r.canceler.create(ctx, cl, &r.request)
-	if err != nil {
-		return err
-	}
-	return r.follow(ctx, a, cl, job)
-}
-
-// follow waits for a new job, or with --detach prints its status and its price.
-func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) error {
-	a.SetSubject(job) // suggested commands will use the job's ID if its name is ambiguous
-	if !r.detach {
-		if price := arrayPriceText(job); price != "" {
-			a.PrintNote("%s", price)
-		}
-		if err := r.awaitSetup(ctx, a, cl, job); err != nil {
-			return err
-		}
-		return waitForJob(ctx, a, cl, job, jobWaitFlags{
-			logs:    a.IsForPeople() && job.JobArray == nil,
-			timeout: r.timeout,
-		})
-	}
-
-	// Wait for the scheduler's first decision, because a run has no price until it's placed on a node.
-	if a.IsForPeople() && job.JobArray == nil {
-		job = awaitScheduler(ctx, cl, job)
-	}
-
-	err := a.PrintResult(job, job.Ref(), "%s", briefStateText(job))
-	printAdvice(a, cli.NewNameResolver(ctx, cl), job)
-	if a.IsForPeople() {
-		if price := arrayPriceText(job); price != "" {
-			a.PrintLine("  %s", price)
-		} else {
-			printPrice(a, job.Price)
-		}
-	}
-	printQueueLines(ctx, a, cl, job)
-	printGangLines(a, job)
-	return err
+	return cli.Usagef("missing command").
+		Advise("Add one after --, or define a task in %s. To rerun a finished job: `berth start %s`",
+			berthFileName, cmp.Or(name, "NAME"))
 }

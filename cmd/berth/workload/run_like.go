@@ -18,6 +18,11 @@ import (
 func (r *runFlags) runLike(
 	ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string,
 ) error {
+	// Without berth.yaml, there is nothing to merge, so r.request holds only the flags.
+	if name != "" && r.request.Name != "" {
+		return nameTwiceError(name, r.request.Name)
+	}
+
 	// Reject flags for settings that are always copied from the original job.
 	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {

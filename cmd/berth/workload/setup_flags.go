@@ -24,16 +24,16 @@ func (s *setupFlags) addFlags(f *pflag.FlagSet) {
 
 func (s *setupFlags) rootScript() string { return joinCommands(s.root) }
 
-// addSetupGrants calls add for each thing that the user must approve before the setup runs: its commands, and any
+// addSetupPermissions calls add for each thing that the user must approve before the setup runs: its commands, and any
 // GPUs.
-func (f *berthFile) addSetupGrants(add func(kind string, names ...string)) {
+func (f *berthFile) addSetupPermissions(add func(kind string, names ...string)) {
 	var own requestFlags
 	_ = f.apply(f.setup, &own) // checked when the file was read
 	script := strings.Join(f.setup.command, "")
 	if len(own.setup.root) > 0 {
 		script = "# as root\n" + own.setup.rootScript() + "\n# as the image's user\n" + script
 	}
-	add(setupGrant, script)
+	add(setupPermission, script)
 	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus > 0 {
 		add("GPUs for the setup", strconv.Itoa(*gpus))
 	}

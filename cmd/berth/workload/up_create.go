@@ -21,7 +21,7 @@ import (
 //   - u.file is berth.yaml, or nil if there is none.
 //   - u.typed holds only what the command line set, and u.request is the complete request.
 //   - "Kept" settings are those that carry over from old's earlier flags.
-//   - A plan is the result of a dry run. With findsImage, the dry run also looks up the image.
+//   - A plan is the result of a dry run. With checkRegistry, the dry run also looks up the image.
 
 // create creates the instance and waits until it's running. If old isn't nil, the new instance replaces it and takes
 // over its volume.
@@ -36,15 +36,20 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 
-	// Only a new instance with no berth.yaml and no upload can be created without any preparation.
-	needsPlan := u.dryRun || u.file != nil || old != nil || u.upload.dir != ""
-	if needsPlan {
-		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun /* findsImage */)
+	if u.dryRun {
+		planned, err := u.plan(ctx, a.Env, cl, old, true /* checkRegistry */)
 		if err != nil {
 			return err
 		}
-		if u.dryRun {
-			return u.printPlan(ctx, a, cl, planned)
+		return u.printPlan(ctx, a, cl, planned)
+	}
+
+	// Only a new instance with no berth.yaml and no upload can be created without any preparation.
+	needsPreparation := u.file != nil || old != nil || u.upload.dir != ""
+	if needsPreparation {
+		planned, err := u.plan(ctx, a.Env, cl, old, false /* checkRegistry */)
+		if err != nil {
+			return err
 		}
 		if err := u.prepare(ctx, a, cl, old, planned); err != nil {
 			return err
@@ -195,7 +200,7 @@ func (u *upFlags) checkImageExists(ctx context.Context, a *cli.App, cl *client.C
 		return nil
 	}
 
-	_, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */)
+	_, err := u.plan(ctx, a.Env, cl, old, true /* checkRegistry */)
 	if old == nil && model.CodeOf(err) == model.CodeExists {
 		return nil // the new instance's name is taken, which createWithFreeName handles
 	}
@@ -206,18 +211,18 @@ func (u *upFlags) checkImageExists(ctx context.Context, a *cli.App, cl *client.C
 // variables and secrets that berth.yaml names.
 func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance, image string) error {
 	question := "Create %s?"
-	var volumeGrants []grant // access to old's files that needs the user's approval
+	var volumePermissions []permission // access to old's files that needs the user's approval
 	if old != nil {
 		question = "Recreate %s? Its files will be kept."
-		volumeGrants = u.volumeGrants(ctx, cl, old, image)
+		volumePermissions = u.volumePermissions(ctx, cl, old, image)
 		if u.upload.dir != "" && !u.upload.isFromFile() {
 			question = "Recreate %s? Uploaded files will overwrite those with the same name."
 		}
 	}
 
-	// obtainGrants only asks the question if there's new access to approve. Otherwise, ask it here.
+	// obtainApproval only asks the question if there's new access to approve. Otherwise, ask it here.
 	question = fmt.Sprintf(question, u.request.Name)
-	answered, err := u.obtainGrants(ctx, a, cl, image, question, volumeGrants...)
+	answered, err := u.obtainApproval(ctx, a, cl, image, question, volumePermissions...)
 	if err != nil || answered {
 		return err
 	}

@@ -15,42 +15,42 @@ import (
 	"berth/model"
 )
 
-// grant is a permission that berth.yaml asks for, such as giving the image access to secrets or local files. The file
-// may come from someone else, for example in a cloned repository, so the user has to approve each grant once. Approvals
-// are remembered for each combination of project directory and image.
+// permission is something that berth.yaml asks for, such as giving the image access to secrets or local files. The file
+// may come from someone else, for example in a cloned repository, so the user has to approve each permission once.
+// Approvals are remembered for each combination of project directory and image.
 //
 // Settings from the command line never need approval. That's why the code below often compares what the file sets
 // (createFlags.fromFile) with what the user typed (createFlags.typed).
-type grant struct {
+type permission struct {
 	kind  string   // such as "secrets"
 	names []string // what's requested, such as the names of the secrets
 }
 
-// entry returns the string that records the user's approval of one of the grant's names.
-func (g grant) entry(name string) string { return g.kind + ": " + name }
+// entry returns the string that records the user's approval of one of the permission's names.
+func (p permission) entry(name string) string { return p.kind + ": " + name }
 
-// entries returns the strings that record the user's approval of the whole grant.
-func (g grant) entries() []string { return output.Map(g.names, g.entry) }
+// entries returns the strings that record the user's approval of the whole permission.
+func (p permission) entries() []string { return output.Map(p.names, p.entry) }
 
-// isCommand reports whether the grant is for running commands.
-func (g grant) isCommand() bool { return g.kind == setupGrant || g.kind == taskGrant }
+// isCommand reports whether the permission is for running commands.
+func (p permission) isCommand() bool { return p.kind == setupPermission || p.kind == taskPermission }
 
 const (
-	filesGrant   = "files"
-	setupGrant   = "setup commands"
-	taskGrant    = "task command"
-	envFileGrant = "env-file variables"
-	jobCostGrant = "job resources"
+	filesPermission   = "files"
+	setupPermission   = "setup commands"
+	taskPermission    = "task command"
+	envFilePermission = "env-file variables"
+	jobCostPermission = "job resources"
 
-	// maxGrantText is the longest list of names that an approval prompt will show, in bytes.
-	maxGrantText = 800
+	// maxPermissionText is the longest list of names that an approval prompt will show, in bytes.
+	maxPermissionText = 800
 )
 
-// obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval. The
-// grants are those from fileGrants, plus extra. answered reports whether the user was asked, which doesn't happen with
-// --trust, or if nothing needs approval.
-func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
-	extra ...grant) (answered bool, err error) {
+// obtainApproval shows the permissions that haven't been approved for image yet, asks question, and saves the approval.
+// The permissions are those from filePermissions, plus extra. answered reports whether the user was asked, which
+// doesn't happen with --trust, or if nothing needs approval.
+func (n *createFlags) obtainApproval(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
+	extra ...permission) (answered bool, err error) {
 	if n.file == nil {
 		return false, nil
 	}
@@ -60,23 +60,23 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		return false, err
 	}
 
-	wanted := append(n.fileGrants(t), extra...)
-	granted := n.file.folder.Granted(image)
-	unapproved := unapprovedGrants(wanted, granted)
+	wanted := append(n.filePermissions(t), extra...)
+	approved := n.file.folder.Approved(image)
+	unapproved := unapprovedPermissions(wanted, approved)
 	if len(unapproved) == 0 {
 		return false, nil
 	}
 
 	// Commands that get nothing private can do no more than the project's own code, which changes without approval.
 	// Only --trust records them as approved, so the user still sees them once they do get something private.
-	approvedBefore := len(granted) > 0
-	onlyCommands := !slices.ContainsFunc(unapproved, func(g grant) bool { return !g.isCommand() })
+	approvedBefore := len(approved) > 0
+	onlyCommands := !slices.ContainsFunc(unapproved, func(p permission) bool { return !p.isCommand() })
 	harmless := approvedBefore && onlyCommands && !n.commandsGetPrivateData(t)
 	if harmless && !n.trust {
 		return false, nil
 	}
 
-	if err := n.showGrants(a, image, unapproved, approvedBefore); err != nil {
+	if err := n.showPermissions(a, image, unapproved, approvedBefore); err != nil {
 		return false, err
 	}
 
@@ -91,108 +91,111 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		}
 	}
 
-	for _, g := range unapproved {
-		granted = append(granted, g.entries()...)
+	for _, p := range unapproved {
+		approved = append(approved, p.entries()...)
 	}
-	return !n.trust, n.file.folder.Grant(image, granted)
+	return !n.trust, n.file.folder.Approve(image, approved)
 }
 
-// unapprovedGrants returns wanted without the names that the user has already approved, and without the grants that
-// this leaves empty. granted holds the approvals, in the form that grant.entry returns.
-func unapprovedGrants(wanted []grant, granted []string) (unapproved []grant) {
-	for _, g := range wanted {
-		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool {
-			return slices.Contains(granted, g.entry(name))
+// unapprovedPermissions returns wanted without the names that the user has already approved, and without the
+// permissions that this leaves empty. approved holds the approvals, in the form that permission.entry returns.
+func unapprovedPermissions(wanted []permission, approved []string) (unapproved []permission) {
+	for _, p := range wanted {
+		p.names = slices.DeleteFunc(slices.Clone(p.names), func(name string) bool {
+			return slices.Contains(approved, p.entry(name))
 		})
-		if len(g.names) > 0 {
-			unapproved = append(unapproved, g)
+		if len(p.names) > 0 {
+			unapproved = append(unapproved, p)
 		}
 	}
 	return unapproved
 }
 
-// showGrants prints the grants that need approval. approvedBefore says that the user has already approved others for
-// this image.
-func (n *createFlags) showGrants(a *cli.App, image string, unapproved []grant, approvedBefore bool) error {
+// showPermissions prints the permissions that need approval. approvedBefore says that the user has already approved
+// others for this image.
+func (n *createFlags) showPermissions(a *cli.App, image string, unapproved []permission, approvedBefore bool) error {
 	request := "requests the following"
 	if approvedBefore {
 		request = "now also requests the following"
 	}
 
 	a.PrintNote("%s %s for image %s:", filepath.Base(n.file.path), request, image)
-	for _, g := range unapproved {
-		if err := n.showGrant(a, g); err != nil {
+	for _, p := range unapproved {
+		if err := n.showPermission(a, p); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// showGrant prints one grant. It must not scroll the grants above it off the screen, so it summarizes or rejects long
-// lists. Commands are printed in full, because fileGrants puts them first.
-func (n *createFlags) showGrant(a *cli.App, g grant) error {
-	text := strings.Join(g.names, ", ")
-	if g.isCommand() {
-		a.PrintNote("  %s:", g.kind)
+// showPermission prints one permission. It must not scroll the permissions above it off the screen, so it summarizes or
+// rejects long lists. Commands are printed in full, because filePermissions puts them first.
+func (n *createFlags) showPermission(a *cli.App, p permission) error {
+	text := strings.Join(p.names, ", ")
+	if p.isCommand() {
+		a.PrintNote("  %s:", p.kind)
 		for line := range strings.SplitSeq(text, "\n") {
 			a.PrintNote("    | %s", line)
 		}
 		return nil
 	}
 
-	switch g.kind {
-	case filesGrant:
+	switch p.kind {
+	case filesPermission:
 		summary, err := n.upload.summarize(a.Env)
 		if err != nil {
 			return err
 		}
 		text = summary
-	case envFileGrant:
-		text = summarizeNames(g.names)
+	case envFilePermission:
+		text = summarizeNames(p.names)
 	default:
-		if len(text) > maxGrantText {
-			return cli.Usagef("%s lists too many entries to show for approval (%s)", n.file.path, g.kind).
+		if len(text) > maxPermissionText {
+			return cli.Usagef("%s lists too many entries to show for approval (%s)", n.file.path, p.kind).
 				Advise("Remove some entries, or pass them as flags")
 		}
 	}
-	a.PrintNote("  %s: %s", g.kind, text)
+	a.PrintNote("  %s: %s", p.kind, text)
 	return nil
 }
 
-// volumeGrants returns the grant needed for image to read an existing instance's volume. None is needed if the
-// instance's latest run used the same image, or an image that a setup built on top of it.
-func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, inst *model.Instance, image string) []grant {
+// volumePermissions returns the permission needed for image to read an existing instance's volume. None is needed if
+// the instance's latest run used the same image, or an image that a setup built on top of it.
+func (n *createFlags) volumePermissions(
+	ctx context.Context, cl *client.Client, inst *model.Instance, image string,
+) []permission {
 	run, err := cl.Runs.Get(ctx, inst.Run)
 	sameImage := err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image))
 	if n.file == nil || sameImage {
 		return nil
 	}
-	return []grant{{kind: "files on the existing volume", names: []string{inst.Name}}}
+	return []permission{{kind: "files on the existing volume", names: []string{inst.Name}}}
 }
 
-// fileGrants returns the access that berth.yaml gives to the image and to other people. t is the template that the
+// filePermissions returns the access that berth.yaml gives to the image and to other people. t is the template that the
 // instance is created from.
-func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
+func (n *createFlags) filePermissions(t *model.Template) (permissions []permission) {
 	file := &n.fromFile.request
 	typed := &n.typed
 
-	// add appends a grant, unless it has no names. An earlier grant of the same kind is merged into the new one.
+	// add appends a permission, unless it has no names. An earlier permission of the same kind is merged into the new
+	// one.
 	add := func(kind string, names ...string) {
-		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
-			names = slices.Concat(grants[i].names, names)
-			grants = slices.Delete(grants, i, i+1)
+		if i := slices.IndexFunc(permissions, func(p permission) bool { return p.kind == kind }); i >= 0 {
+			names = slices.Concat(permissions[i].names, names)
+			permissions = slices.Delete(permissions, i, i+1)
 		}
 		if len(names) > 0 {
-			grants = append(grants, grant{kind, names})
+			permissions = append(permissions, permission{kind, names})
 		}
 	}
 
-	// Commands go first, so that a long one can't scroll the other grants off the screen.
+	// Commands go first, so that a long one can't scroll the other permissions off the screen.
 	if n.file.setup != nil {
-		n.file.addSetupGrants(add)
+		n.file.addSetupPermissions(add)
 	}
 	if command := n.fromFile.command; command != nil {
-		add(taskGrant, shellLine(command))
+		add(taskPermission, shellLine(command))
 	}
 
 	// Files and variables from this machine.
@@ -201,13 +204,13 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 		if err != nil {
 			dir = err.Error() // the upload still needs approval
 		}
-		add(filesGrant, dir)
+		add(filesPermission, dir)
 	}
 	add("files symlinked from", n.upload.followedByFile...)
 
 	const localEnv = "local environment variables"
 	env := &n.fromFile.env
-	add(envFileGrant, without(env.fromFiles, env.fromLocalEnv)...)
+	add(envFilePermission, without(env.fromFiles, env.fromLocalEnv)...)
 	add(localEnv, env.fromLocalEnv...)
 
 	// A template variable without "=value" also takes its value from the local environment.
@@ -241,10 +244,10 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 	}
 
 	n.addAccessAndTimes(t, add)
-	return grants
+	return permissions
 }
 
-// addAccessAndTimes adds a grant for each of the file's settings that affects other users or deletes the instance.
+// addAccessAndTimes adds a permission for each of the file's settings that affects other users or deletes the instance.
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file := &n.fromFile.request
 	typed := &n.typed
@@ -364,10 +367,10 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 	return ports
 }
 
-// jobCostGrants returns the settings in berth.yaml that make a job expensive, as a single grant. Jobs start without a
-// price confirmation, so the user approves this combination once instead. No approval is needed with --yes, or when the
-// session isn't interactive.
-func (n *createFlags) jobCostGrants(a *cli.App, planned *model.Instance) []grant {
+// jobCostPermissions returns the settings in berth.yaml that make a job expensive, as a single permission. Jobs start
+// without a price confirmation, so the user approves this combination once instead. No approval is needed with --yes,
+// or when the session isn't interactive.
+func (n *createFlags) jobCostPermissions(a *cli.App, planned *model.Instance) []permission {
 	file := &n.fromFile
 	typed := &n.typed
 	var parts []string
@@ -390,5 +393,5 @@ func (n *createFlags) jobCostGrants(a *cli.App, planned *model.Instance) []grant
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil
 	}
-	return []grant{{kind: jobCostGrant, names: []string{strings.Join(parts, " and ")}}}
+	return []permission{{kind: jobCostPermission, names: []string{strings.Join(parts, " and ")}}}
 }
