@@ -202,9 +202,13 @@ func (p *prober) once(ctx context.Context) (status int, err error) {
 		return 0, err
 	}
 
-	// A server doesn't have to know a path that berth has guessed, but it must know one that its owner has set.
-	ownerSetPath := p.assignment.Spec.HealthPath != ""
-	if status >= http.StatusInternalServerError || (ownerSetPath && !isSuccess(status)) {
+	// If the user set the health path, it must succeed. Otherwise berth has guessed the path, so even a 404 shows that
+	// the server is up.
+	failed := status >= http.StatusInternalServerError
+	if p.assignment.Spec.HealthPath != "" {
+		failed = !isSuccess(status)
+	}
+	if failed {
 		return status, fmt.Errorf("HTTP status %d", status)
 	}
 	return status, nil

@@ -75,7 +75,7 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 	case doReportStuck:
 		r.reportStuck(in)
 	case doDelete:
-		return r.deleteContainer(ctx, next, in)
+		return r.deleteContainer(ctx, next.end, in)
 	case doReportEnd:
 		r.reportEndAndFaults(ctx, next.end, in)
 	case doDetach:

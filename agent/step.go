@@ -412,6 +412,11 @@ func (in *input) needsProbe() bool {
 	return in.assignment.Spec.Probe != nil && in.phase().CanBecome(model.PhaseRunning)
 }
 
+// isEndedByCluster reports whether the run is assigned to this node, and the cluster has recorded it as finished.
+func (in *input) isEndedByCluster() bool {
+	return in.assignment != nil && in.assignment.Phase.IsTerminal()
+}
+
 // owesEndReport reports whether the cluster is still expecting the run's final report.
 func (in *input) owesEndReport() bool {
 	return in.assignment != nil && !in.assignment.Phase.IsTerminal() && !in.progress.endSent

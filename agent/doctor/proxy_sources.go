@@ -39,12 +39,23 @@ var proxySources = []string{
 }
 
 var (
-	// proxySetting captures the scheme, login and address of a proxy in any of proxySources.
+	// proxySetting captures the scheme, login and address of a proxy in any of proxySources. For example:
+	//
+	//	export https_proxy=http://ana:secret@proxy.lab:3128
+	//	"httpsProxy": "http://proxy.lab:3128",
+	//	Acquire::http::Proxy "http://proxy.lab:3128/";
+	//	proxy=proxy.lab:3128
 	proxySetting = regexp.MustCompile(`(?i)(?:https?(?:[_-]|::)?proxy|all_proxy|^proxy)"?[ =:]+["']?` +
 		`(?:(https?|socks5h?)://)?(?:([^\s"']*)@)?([\w.-]+(?::\d+)?)/?(?:[\s"';,]|$)`)
-	// noProxySetting captures a list of hosts, either in quotes or joined by commas.
+
+	// noProxySetting captures a list of hosts, either in quotes or joined by commas. For example:
+	//
+	//	"noProxy": "localhost .lab",
+	//	no_proxy=localhost, .lab
 	noProxySetting = regexp.MustCompile(`(?im)^[^#\n]*no[_-]?proxy"? *[=:] *` +
 		`(?:["']([^"'\n]*)["']|([^\s"';,]+(?: *, *[^\s"';,]+)*))`)
+
+	// dnf and yum have separate settings for the login.
 	dnfUser     = regexp.MustCompile(`(?m)^proxy_username *= *(\S.*)`)
 	dnfPassword = regexp.MustCompile(`(?m)^proxy_password *= *(\S.*)`)
 )
@@ -154,7 +165,10 @@ func parseNoProxy(text string) string {
 
 	// Drop entries that can't be host names, such as a shell's $no_proxy or $(hostname).
 	hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.ContainsAny(host, "$=@()`") })
-	return webproxy.FromVariables(map[string]string{webproxy.NoProxy: strings.Join(hosts, ",")}).NoProxy
+
+	// Normalize the list as berthd would when it reads the variable. That drops duplicates and rewrites wildcards.
+	variables := map[string]string{webproxy.NoProxy: strings.Join(hosts, ",")}
+	return webproxy.FromVariables(variables).NoProxy
 }
 
 // firstGroup returns the first group that isn't empty in the first match of pattern, or "" if there is none.

@@ -139,8 +139,9 @@ func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure
 	return report
 }
 
-// describe updates the counters, and returns the reason for a run's most urgent resource pressure and a message that
-// covers all of it. Both are empty if there's no pressure.
+// describe returns the reason for a run's most urgent resource pressure, and a message that covers all of it. Both are
+// empty if there's no pressure. It also records the measured numbers of OOM kills and refused processes, since those
+// only count as pressure for a while after they increase.
 func (s *runState) describe(
 	a *model.Assignment, measured runtime.ResourcePressure, now time.Duration,
 ) (reason, message string) {
