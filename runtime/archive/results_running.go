@@ -22,16 +22,24 @@ func PackWithOutputs(w io.Writer, report func(error), results, outputs Source, l
 
 	// Unless the whole directory is wanted, leave out everything but the listed files and their parent directories.
 	if string(text) != "." {
-		wanted := map[string]bool{}
-		for relPath := range strings.SplitSeq(string(text), "\x00") {
-			for ; !wanted[relPath]; relPath = path.Dir(relPath) {
-				wanted[relPath] = true
-			}
-		}
+		wanted := withParents(strings.Split(string(text), "\x00"))
 		outputs.IsIgnored = func(relPath string, _ bool) bool { return !wanted[relPath] }
 	}
 
 	outputs.Name = results.Name
 	_, err = Pack(w, report, results, outputs)
 	return err
+}
+
+// withParents returns the set of the given relative paths and all of their parent directories, including ".".
+func withParents(relPaths []string) map[string]bool {
+	set := map[string]bool{".": true}
+	for _, relPath := range relPaths {
+		// Climb until a directory is already in the set. At the latest, that's ".".
+		for !set[relPath] {
+			set[relPath] = true
+			relPath = path.Dir(relPath)
+		}
+	}
+	return set
 }

@@ -20,7 +20,8 @@ type Outcome struct {
 	HasCollected bool
 	// LeftOut names the largest outputs that aren't among the results, for the user. It's empty if there are none.
 	LeftOut string
-	// Incomplete is set if the user may want the outputs in LeftOut, and hasn't given them up by choosing others.
+	// Incomplete is set if the user may still want the outputs in LeftOut. It isn't set for outputs that the user left
+	// out on purpose, for example by naming another directory with --results.
 	Incomplete bool
 	// Warning is a message for the job's log, or empty.
 	Warning string
@@ -30,10 +31,8 @@ type Outcome struct {
 func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
 	leftOut := v.leftOutBy(p)
 	if linkErr != nil {
-		leftOut = append(leftOut, p.taken...)
-	}
-	if linkErr != nil && p.choice == named {
-		leftOut = append(leftOut, entry{name: p.source, isDir: true, uncounted: true})
+		// There's no telling which files were linked before the error, so count all of them as left out.
+		leftOut = append(leftOut, p.entriesToLink()...)
 	}
 
 	o := Outcome{
@@ -90,15 +89,12 @@ func (v *volume) describe(entries []entry) string {
 
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.bytes, a.bytes) })
 
-	// The names have to work with berth cp, which resolves relative paths in the data directory.
-	base := v.workDir()
-	if isWithin(base, rootLayer) {
-		base = runtime.DiskData
-	}
+	// The user will pass these paths to berth cp, so they're relative to the directory that it starts in.
+	prefix := v.Job.pathOf(v.startDir()) + "/"
 
 	var parts []string
 	for _, e := range entries[:min(len(entries), maxNamed)] {
-		name := strings.TrimPrefix(v.Job.pathOf(e.name), v.Job.pathOf(base)+"/")
+		name := strings.TrimPrefix(v.Job.pathOf(e.name), prefix)
 		name = fmt.Sprintf("%.60s", words.Sanitize(strings.ToValidUTF8(name, "?")))
 		if e.isDir {
 			name += "/"
@@ -115,4 +111,14 @@ func (v *volume) describe(entries []entry) string {
 		text += fmt.Sprintf(" and %d more", len(entries)-maxNamed)
 	}
 	return text
+}
+
+// startDir returns the directory in which berth cp resolves relative paths. That's the job's working directory if it's
+// inside the data directory, and otherwise the data directory itself.
+func (v *volume) startDir() string {
+	dir := v.workDir()
+	if isWithin(dir, rootLayer) {
+		return runtime.DiskData
+	}
+	return dir
 }

@@ -66,6 +66,15 @@ func (v *volume) plan() plan {
 	return p
 }
 
+// entriesToLink returns the entries that become results.
+func (p *plan) entriesToLink() []entry {
+	if p.choice == named {
+		// The directory is taken whole, so it hasn't been searched and its size is unknown.
+		return []entry{{name: p.source, isDir: true, uncounted: true}}
+	}
+	return p.taken
+}
+
 // takenTop returns the base names of the top-level entries of the source that are taken in whole or in part, sorted.
 func (p *plan) takenTop() (bases []string) {
 	for _, e := range p.taken {
