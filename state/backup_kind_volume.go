@@ -52,7 +52,7 @@ func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
 		Name:          v.Name,
 		Node:          v.Node,
 		SizeMiB:       v.PromisedMiB(),
-		whyUnreadable: whySourceIsUnusable(in, v),
+		whyUnreadable: whyVolumeCantBeSent(in, v),
 		lost:          v.IsLost(),
 		changedAt:     v.UpdatedAt,
 		slots:         maxOpenSlots,

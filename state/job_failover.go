@@ -89,7 +89,7 @@ func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	if v.MoveFailure == nil || v.MoveFailure.Count >= movesBeforeFailover {
 		return false
 	}
-	return whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
+	return whyVolumeCantBeSent(in, v) == "" && hasMoveTarget(in, v)
 }
 
 // isPendingJobRestart reports whether run is a pending job run that the restart policy created. Among pending runs,

@@ -20,6 +20,9 @@ import (
 //
 // A job can "fail over", which means that it restarts on another node with a new volume, for example because the old
 // node is gone. So can a service.
+//
+// A node may have a container that belongs to no known run, for example after the cluster was restored from a snapshot.
+// An operator can "adopt" such a container, which creates a run for it. That run comes with the container's volume.
 
 // volumes holds all volumes. A row is deleted only after the node has confirmed that the volume's file is gone.
 var volumes = &memdb.Table[model.Volume]{
@@ -30,11 +33,9 @@ var volumes = &memdb.Table[model.Volume]{
 		{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 		{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 
-		// The volumes that each node has to send to another node, delete, or trim (delete unneeded files from).
-		{Name: "orders", Key: func(v *model.Volume) []byte {
-			onlyBackupsLeft := v.KeepsBackups() && v.IsLost()
-			mustDelete := v.Purging && !onlyBackupsLeft
-			return memdb.KeyIf(v.IsMoving() || mustDelete || v.TrimIndex != 0, v.Node, v.ID)
+		// The volumes that each node has to send, delete or trim.
+		{Name: "instructions", Key: func(v *model.Volume) []byte {
+			return memdb.KeyIf(needsInstruction(v), v.Node, v.ID)
 		}},
 
 		// The volumes on each node that are backed up regularly.
@@ -69,6 +70,19 @@ var volumes = &memdb.Table[model.Volume]{
 		// The volumes that are scheduled for deletion, ordered by when the next step is due (see volumeDueAt).
 		{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 	},
+}
+
+// needsInstruction reports whether a volume's node has to send it to another node, delete it, or trim it (delete
+// unneeded files from it).
+func needsInstruction(v *model.Volume) bool {
+	if v.IsMoving() || v.TrimIndex != 0 {
+		return true
+	}
+
+	// A deleted volume stays in the table for as long as its backups are kept. Once its file is gone, it's marked as
+	// lost, and its node has nothing left to delete.
+	fileAlreadyGone := v.KeepsBackups() && v.IsLost()
+	return v.Purging && !fileAlreadyGone
 }
 
 // Special values of Volume.IdleMiB, which is otherwise the disk space that an unused volume takes up.
@@ -171,22 +185,25 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		return reasonVolume, why
 	}
 
-	// A run that is failing over doesn't wait for a volume that can't be moved along with it.
 	v := instanceVolume(in, run)
-	failsOver := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
-	if failsOver && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
-		v = nil // the run will get a new volume
-	}
-	return whyVolumeIsUnusable(in, v, run)
-}
-
-// whyVolumeIsUnusable returns why a run can't use v right now, or an empty reason if it can. v is nil if the run will
-// get a new volume.
-func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reason, message string) {
-	if v == nil {
+	if v == nil || mustLeaveVolumeBehind(in, run, v) {
+		// The run will get a new volume, so only the backup that it starts from, if any, can hold it up.
 		return whyBackupIsUnusable(in, instances.Get(in, "id", run.Instance))
 	}
+	return whyVolumeIsUnusable(in, v)
+}
 
+// mustLeaveVolumeBehind reports whether a run is failing over and can't take v, its current volume, along.
+func mustLeaveVolumeBehind(in memdb.Reader, run *model.Run, v *model.Volume) bool {
+	alreadyOnItsWay := v.Incoming != nil
+	if alreadyOnItsWay || failoverReason(in, run) == "" {
+		return false
+	}
+	return whyVolumeCantBeSent(in, v) != "" || isHeldByStuckRun(in, v)
+}
+
+// whyVolumeIsUnusable returns why a run can't use v right now, or an empty reason if it can.
+func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume) (reason, message string) {
 	node := nodeName(in, v.Node)
 	holder := runUsingVolume(in, v)
 	orphan := orphanUsingVolume(in, v)
@@ -223,16 +240,13 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reasonVolume, aboutToResume
 	}
 
-	// A run that hasn't been placed has a volume only if it is adopting an existing container. That volume is already
-	// on the node, so there's nothing to transfer.
-	adoptsContainer := run.Volume != ""
-	canTransfer := !adoptsContainer && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
+	canTransfer := canTransferTo(t, node, inst, run)
 	current := volumes.Get(t, "id", inst.Volume)
 	if current == nil {
 		return t.planNew(inst, node, run, canTransfer)
 	}
 	if current.Incoming != nil { // the run must wait for the move or restore that's in progress
-		reason, message = whyVolumeIsUnusable(t, current, run)
+		reason, message = whyVolumeIsUnusable(t, current)
 		return nil, reason, message
 	}
 
@@ -260,12 +274,26 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	return t.planReuse(current, &inUse, run)
 }
 
+// adoptsContainer reports whether a run that is being placed was created for a container that already exists. No other
+// run has a volume before it's placed.
+func adoptsContainer(run *model.Run) bool { return run.Volume != "" }
+
+// canTransferTo reports whether inst's volume, or the backup that it starts from, can be sent to node for run.
+func canTransferTo(in memdb.Reader, node *model.Node, inst *model.Instance, run *model.Run) bool {
+	if adoptsContainer(run) {
+		return false // the container is already using a volume on the node
+	}
+
+	// Servers hold the cluster's keys, so by default they refuse file systems that a worker could have tampered with.
+	return node.Role == model.NodeWorker || CanGoToServers(in, inst)
+}
+
 // planReuse finishes the plan for a run that keeps its current volume. It returns planned, the caller's modified copy
 // of current, grown to the size that the run requests. If the run can't use current right now, it says why instead.
 func (t volumeRules) planReuse(
 	current, planned *model.Volume, run *model.Run,
 ) (v *model.Volume, reason, message string) {
-	reason, message = whyVolumeIsUnusable(t, current, run)
+	reason, message = whyVolumeIsUnusable(t, current)
 	if reason != "" {
 		return nil, reason, message
 	}
@@ -296,9 +324,7 @@ func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 func (t volumeRules) planNew(
 	inst *model.Instance, node *model.Node, run *model.Run, canTransfer bool,
 ) (v *model.Volume, reason, message string) {
-	// A run that adopts an existing container already has a volume on the node. Any other volume is named after its
-	// first run.
-	adoptsContainer := run.Volume != ""
+	// The volume of an adopted container is already on the node, and has an ID. Any other is named after its first run.
 	v = &model.Volume{
 		ID:        cmp.Or(run.Volume, run.ID),
 		Workspace: run.Workspace,
@@ -309,7 +335,7 @@ func (t volumeRules) planNew(
 		Owner:     inst.Owner,
 		Policy:    storagePolicy(inst),
 		CreatedAt: t.at,
-		OnDisk:    adoptsContainer,
+		OnDisk:    adoptsContainer(run),
 		Array:     inst.Array,
 	}
 	if inst.Kind == model.KindJob {
@@ -324,7 +350,7 @@ func (t volumeRules) planNew(
 	if reason != "" {
 		return nil, reason, message
 	}
-	if !canTransfer {
+	if !canTransfer { // node is a server, and the backup comes from a worker
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 
@@ -425,7 +451,7 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 
 	kept := *v
 	kept.Detached = true
-	kept.AwaitsMember = false // stop saving the volume for its array task, in case that task is started again
+	kept.AwaitsMember = false // an array task that starts again won't get this volume back
 	kept.Policy = model.PolicyWithJob
 	t.put(&kept)
 	t.addDetachedEvent(&kept, "will be kept until the job is deleted")
@@ -477,8 +503,13 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	attached.PurgeAnnounced = false
 	attached.PurgeAt = time.Time{}
 	attached.Job = ""
+
+	// If the old instance left the volume on an unreachable node, its storage policy was put off until that node's
+	// return. That policy no longer applies.
 	attached.AwaitsNode = false
-	attached.ShowsBackup = "" // if it was a temporary copy of a backup, it's now a regular volume
+
+	// If the volume was a temporary copy for browsing a backup, it's now a regular volume.
+	attached.ShowsBackup = ""
 
 	t.put(&attached)
 	t.addEventOf("volume.attached", &attached, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
@@ -514,9 +545,10 @@ func (t volumeRules) put(v *model.Volume) {
 	}
 
 	volumes.Put(t, v)
+
+	// The new owner of a transferred volume normally has no access to the backups from before the transfer. If the
+	// volume is lost, the last of those may be the only copy of the files, so the owner gets access to it after all.
 	if v.IsLost() && !v.Purging {
-		// When a volume changes owners, its earlier backups are withdrawn, so that the new owner can't use them. But
-		// now that the volume is lost, the last of them may be all that's left of it.
 		t.offerWithdrawnBackup(v)
 	}
 }

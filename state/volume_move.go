@@ -54,7 +54,7 @@ func (c *MoveVolume) apply(t *entryTx) error {
 // planMove returns the node that MoveVolume would move v to, or why v can't move. If node isn't empty, only the node
 // with that ID is considered.
 func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node, why string) {
-	if why := whySourceIsUnusable(in, v); why != "" {
+	if why := whyVolumeCantBeSent(in, v); why != "" {
 		return nil, why
 	}
 	if why := whyVolumeIsBusy(in, v); why != "" {
@@ -63,8 +63,8 @@ func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node
 	return chooseTarget(in, v, isWorker(in, v.Node), node)
 }
 
-// whySourceIsUnusable returns why v's node can't send it, or the empty string if it can.
-func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
+// whyVolumeCantBeSent returns why v's node can't send it, or the empty string if it can.
+func whyVolumeCantBeSent(in memdb.Reader, v *model.Volume) string {
 	node := nodes.Get(in, "id", v.Node)
 	switch {
 	case v.Purging:
@@ -99,7 +99,7 @@ func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 // CanMove reports whether v can be moved to follow a run to another node, once no other run is using it. After a
 // failed move, it returns false until v.MoveFailure.RetryAt.
 func CanMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
-	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
+	return whyVolumeCantBeSent(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
 }
 
 // CanGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from. By
@@ -209,8 +209,8 @@ const maxDrainMoves = 2
 
 // dueMoves returns the next moves to start on a node whose volumes are being drained.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
-	// The "orders" index holds the volumes that a node must send, delete or trim.
-	moving := memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
+	// The "instructions" index holds the volumes that a node must send, delete or trim.
+	moving := memdb.Count(volumes.Scan(in, "instructions", node.ID), (*model.Volume).IsMoving)
 	for v := range volumes.Scan(in, "node", node.ID) {
 		if moving+len(moves) >= maxDrainMoves {
 			break

@@ -108,10 +108,9 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 
 // addVolumeInstructions adds the volume files that a node must send, delete, trim or receive to its instructions.
 func (v View) addVolumeInstructions(instructions *model.NodeInstructions, node string) {
-	// The "orders" index holds the volumes that the node must move away, purge or trim. A purge deletes a volume. A
-	// trim frees up space on the volume of a finished array task, but keeps its results. Purges and trims wait until no
-	// run can have the volume mounted.
-	for vol := range volumes.Scan(v, "orders", node) {
+	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
+	// Purges and trims wait until no run can have the volume mounted.
+	for vol := range volumes.Scan(v, "instructions", node) {
 		switch {
 		case vol.IsMoving():
 			instructions.SendVolumes = append(instructions.SendVolumes, model.SendInstruction{
