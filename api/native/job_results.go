@@ -165,8 +165,8 @@ func latestResultsRun(
 //   - runID identifies the latest results, and can be passed to findResults. It's empty if the job hasn't started.
 //   - others holds the results of earlier attempts that used different volumes.
 func findResultsOfJob(v *api.View, job *model.Instance) (runID string, others []resultCopy) {
-	// A job that was transferred to another user has no run, so default to its volume's ID. findResults accepts that,
-	// because a volume has the ID of one of its earlier runs.
+	// A job loses its runs when it's transferred to another user. In that case, the ID of its volume stands in for the
+	// run's. findResults accepts either.
 	runID = job.Volume
 	latestVolume := job.Volume
 	if report := newMetricsReport(v, job); report != nil {

@@ -112,11 +112,14 @@ func isVolumeListed(v *api.View, in *listVolumesInput, volume *model.Volume) boo
 	if in.Instance != "" {
 		return !isTemporary // the candidates are the volumes of the instance and of its tasks or ranks
 	}
-	if volume.Array != "" {
-		// As long as the volume names an array task as its instance, only a filter by that task lists it.
-		return volume.Instance == "" && !isTemporary
+	if volume.Array == "" {
+		return true
 	}
-	return true
+
+	// An array can have thousands of tasks, so their volumes would flood the list. Show only those that no longer
+	// belong to a task, because the instance filter can't find them.
+	belongsToTask := volume.Instance != ""
+	return !belongsToTask && !isTemporary
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {
