@@ -35,13 +35,13 @@ func runTarOut(path string, w io.Writer) (code int) {
 		name = "."
 	}
 
-	report := func(err error) { code = exitCodeOf(err) } // prints the error
+	report := func(err error) { code = printError(err) }
 	_, err := archive.Pack(w, report, archive.Source{Path: path, Name: name, ContainerPath: path})
 	if errors.Is(err, fs.ErrNotExist) {
-		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
+		return printError(fmt.Errorf("%s: no such file or directory", path))
 	}
 	if err != nil {
-		return exitCodeOf(fmt.Errorf("archive %s: %w", path, err))
+		return printError(fmt.Errorf("archive %s: %w", path, err))
 	}
 	return code
 }
@@ -56,9 +56,9 @@ func runTarResults(dir string, list io.Reader, w io.Writer) (code int) {
 	}
 	outputs := archive.Source{Path: dir, ContainerPath: dir}
 
-	report := func(err error) { code = exitCodeOf(err) } // prints the error
+	report := func(err error) { code = printError(err) }
 	if err := archive.PackWithOutputs(w, report, results, outputs, list); err != nil {
-		return exitCodeOf(fmt.Errorf("archive %s: %w", dir, err))
+		return printError(fmt.Errorf("archive %s: %w", dir, err))
 	}
 	return code
 }
@@ -91,9 +91,9 @@ func runTarIn(dir string, r io.Reader) error {
 	return nil
 }
 
-// exitCodeOfTarIn prints an error from runTarIn and returns the exit code. A full disk has its own code.
-func exitCodeOfTarIn(err error) int {
-	code := exitCodeOf(err)
+// printTarInError prints an error from runTarIn and returns the exit code. A full disk has its own code.
+func printTarInError(err error) int {
+	code := printError(err)
 	if errors.Is(err, syscall.ENOSPC) {
 		return process.HelperExitNoSpace
 	}

@@ -107,7 +107,7 @@ func run(args []string) int {
 		return setup.Run(args[1], args[2], args[3:])
 	case len(args) > 3 && args[0] == "restore" && args[2] == "--":
 		if err := setup.Restore(args[1]); err != nil {
-			return exitCodeOf(err)
+			return printError(err)
 		}
 		return pid1.Exec(args[3:])
 	case len(args) > 3 && args[0] == "cd" && args[2] == "--":
@@ -141,31 +141,31 @@ func runTool(args []string) int {
 			return 0
 		}
 	case len(args) == 2 && args[0] == "list":
-		return exitCodeOf(runList(args[1], os.Stdout))
+		return printError(runList(args[1], os.Stdout))
 	case len(args) == 2 && args[0] == "tar-out":
 		return runTarOut(args[1], os.Stdout)
 	case len(args) == 2 && args[0] == "tar-results":
 		return runTarResults(args[1], os.Stdin, os.Stdout)
 	case len(args) == 2 && args[0] == "tar-in":
-		return exitCodeOfTarIn(runTarIn(args[1], os.Stdin))
+		return printTarInError(runTarIn(args[1], os.Stdin))
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
 	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":
-		return exitCodeOf(gangssh.RunServer())
+		return printError(gangssh.RunServer())
 	case len(args) == 1 && args[0] == "ssh":
-		return exitCodeOf(sshd.ServeStdio())
+		return printError(sshd.ServeStdio())
 	case len(args) == 2 && args[0] == "terminal":
-		return exitCodeOf(terminal.End(args[1]))
+		return printError(terminal.End(args[1]))
 	case len(args) > 2 && args[0] == "terminal":
-		return exitCodeOf(terminal.Run(args[1], args[2:]))
+		return printError(terminal.Run(args[1], args[2:]))
 	case len(args) > 3 && args[0] == "terminal-holder":
-		return exitCodeOf(terminal.RunHolder(args[1], args[2], args[3:]))
+		return printError(terminal.RunHolder(args[1], args[2], args[3:]))
 	case len(args) > 1 && args[0] == "guard":
-		return exitCodeOf(runGuard(args[1:]))
+		return printError(runGuard(args[1:]))
 	case len(args) == 2 && args[0] == "layer":
-		return exitCodeOf(layerdiff.Run(args[1]))
+		return printError(layerdiff.Run(args[1]))
 	case len(args) == 2 && args[0] == "find-secrets":
-		return exitCodeOf(layerdiff.RunFindSecrets(args[1]))
+		return printError(layerdiff.RunFindSecrets(args[1]))
 	case len(args) == 1 && args[0] == "version":
 		fmt.Println(version)
 		return 0
@@ -181,11 +181,11 @@ func runSSHD(port, dir string) int {
 		fmt.Fprintf(os.Stderr, "berth-helper sshd: invalid port %q\n", port)
 		return 2
 	}
-	return exitCodeOf(sshd.Serve(port, dir))
+	return printError(sshd.Serve(port, dir))
 }
 
-// exitCodeOf prints err to stderr and returns 1. If err is nil, it returns 0.
-func exitCodeOf(err error) int {
+// printError prints err to stderr and returns the exit code 1. If err is nil, it only returns 0.
+func printError(err error) int {
 	if err == nil {
 		return 0
 	}

@@ -15,5 +15,5 @@ func runUser(spec string) int {
 		fmt.Println(err)
 		return 1
 	}
-	return exitCodeOf(json.NewEncoder(os.Stdout).Encode(found))
+	return printError(json.NewEncoder(os.Stdout).Encode(found))
 }
