@@ -91,38 +91,61 @@ function findHomes(entries: Entry[]): Set<string> {
   return homes;
 }
 
-/** "forced" is for a directory that git ignores but a .berthignore includes, and for everything in it. */
+/** Everything that decides which files are left out. */
+interface Filters {
+  gitRules: Rules;
+  berthRules: Rules;
+  homes: Set<string>;
+}
+
+/** Reports whether a file or directory is left out no matter what the ignore files say. */
+function isAlwaysSkipped({ homes }: Filters, path: string, isDirectory: boolean): boolean {
+  const [directory, name] = split(path);
+  const isBookkeeping = name.toLowerCase() === ".git" || name.startsWith(".berth-results");
+  const isCredentialFile = !isDirectory && credentialFile.test(name);
+  const isHiddenInHome = homes.has(directory) && name.startsWith(".");
+  return isBookkeeping || isCredentialFile || isHiddenInHome;
+}
+
+/** "forced" is for a path that git ignores but a .berthignore includes, and for everything in it. */
 type Verdict = "skipped" | "kept" | "forced";
+
+/** Decides about one file or directory, given the verdict on the directory that contains it. */
+function judge(filters: Filters, parent: Verdict, path: string, isDirectory: boolean): Verdict {
+  if (parent === "skipped" || isAlwaysSkipped(filters, path, isDirectory)) return "skipped";
+
+  // A .berthignore overrides every .gitignore, even one in a subdirectory.
+  const key = isDirectory ? `${path}/` : path;
+  const berthRule = match(filters.berthRules, key);
+  if (berthRule === "ignored") return "skipped";
+  if (parent === "forced") return "forced";
+
+  const isIgnoredByGit = match(filters.gitRules, key) === "ignored";
+  if (!isIgnoredByGit) return "kept";
+  return berthRule === "included" ? "forced" : "skipped";
+}
 
 /** Returns the entries to upload. The ignore files must be among them. */
 export async function withoutIgnored(entries: Entry[], ignoresCase = false): Promise<Entry[]> {
-  const gitRules = await readRules(entries, [excludeFile, ".gitignore"], ignoresCase);
-  const berthRules = await readRules(entries, [".berthignore"], ignoresCase);
-  const homes = findHomes(entries);
-
-  const judge = (path: string, isDirectory: boolean): Verdict => {
-    const [directory, name] = split(path);
-    const parent = judgeDirectory(directory);
-    if (parent === "skipped") return "skipped";
-
-    const isBookkeeping = name.toLowerCase() === ".git" || name.startsWith(".berth-results");
-    const mayHaveCredentials = (!isDirectory && credentialFile.test(name)) || (homes.has(directory) && name[0] === ".");
-    if (isBookkeeping || mayHaveCredentials) return "skipped";
-
-    // A .berthignore overrides every .gitignore, even one in a subdirectory.
-    const key = isDirectory ? `${path}/` : path;
-    const berthRule = match(berthRules, key);
-    if (berthRule === "ignored") return "skipped";
-    if (parent === "forced" || match(gitRules, key) !== "ignored") return parent;
-    return berthRule === "included" ? "forced" : "skipped";
+  const filters: Filters = {
+    gitRules: await readRules(entries, [excludeFile, ".gitignore"], ignoresCase),
+    berthRules: await readRules(entries, [".berthignore"], ignoresCase),
+    homes: findHomes(entries),
   };
 
-  const directories = new Map<string, Verdict>([["", "kept"]]);
-  const judgeDirectory = (directory: string): Verdict => {
-    const verdict = directories.get(directory) ?? judge(directory.slice(0, -1), true);
-    directories.set(directory, verdict);
-    return verdict;
-  };
+  // Many entries share their directories, so each directory is judged only once.
+  const directoryVerdicts = new Map<string, Verdict>();
 
-  return entries.filter(({ path, file, link }) => judge(path, !file && !link) !== "skipped");
+  return entries.filter(({ path, file, link }) => {
+    // Judge the directories that lead to the entry from the top down, as git does.
+    let parent: Verdict = "kept";
+    for (const slash of path.matchAll(/\//g)) {
+      const directory = path.slice(0, slash.index);
+      parent = directoryVerdicts.get(directory) ?? judge(filters, parent, directory, true);
+      directoryVerdicts.set(directory, parent);
+    }
+
+    const isDirectory = !file && !link;
+    return judge(filters, parent, path, isDirectory) !== "skipped";
+  });
 }

@@ -44,6 +44,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
           <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />
         </div>
       )}
+      {/* A message that has a command already says how to keep the instance running, so it needs no Fix. */}
       {listedWarnings.map(({ reason, message, command, ends_at, fix }) => (
         <p key={reason} class="warn">
           Stops at {when(ends_at)}: {clause(message, instance)} {!command && <Fix instance={instance} fix={fix} />}
@@ -139,12 +140,13 @@ function NextStart({ instance }: { instance: Instance }) {
     return `${flag} ${formatSetting(flag, has)} → ${formatSetting(flag, wants)}`;
   });
 
-  // size is set only for a gang, which is a group of jobs that start and stop together.
+  // A gang is a group of jobs that start and stop together. Nothing else has a size.
+  const isGang = !!instance.size;
+  const advice = isGang ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.";
+
   return (
     <p role="status">
-      Pending changes: <span class="mono">{changes.join(", ")}</span>.{" "}
-      {canChange(instance) &&
-        (instance.size ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
+      Pending changes: <span class="mono">{changes.join(", ")}</span>. {canChange(instance) && advice}
     </p>
   );
 }
