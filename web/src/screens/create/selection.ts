@@ -37,14 +37,35 @@ function split(path: string): [directory: string, name: string] {
   return [path.slice(0, nameStart), path.slice(nameStart)];
 }
 
-/** The patterns of one kind of ignore file, keyed by the directory that they apply to. */
-type Rules = Map<string, Ignore>;
+/** Tests a relative path against the patterns of one directory. A directory's path must end in a slash. */
+type Matcher = (path: string) => ReturnType<Ignore["test"]>;
+
+/**
+ * Returns a matcher that only looks at the path itself. The library also ignores everything in an ignored directory,
+ * which is wrong if the ignore file of a subdirectory has included that directory again.
+ */
+function matcherOf(patterns: Ignore, newIgnore: () => Ignore): Matcher {
+  const byDepth = [patterns];
+  return (path) => {
+    // Add patterns that include every directory above the path's depth, one for each level.
+    const depth = path.slice(0, -1).split("/").length - 1;
+    for (let level = byDepth.length; level <= depth; level++) {
+      const everyDirectory = "/*".repeat(level);
+      byDepth[level] = newIgnore().add(byDepth[level - 1]).add(`!${everyDirectory}/`);
+    }
+    return byDepth[depth].test(path);
+  };
+}
+
+/** The patterns of one kind of ignore file, for each directory that has any. Parents come before their children. */
+type Rules = [directory: string, matcher: Matcher][];
 
 /** Reads the ignore files with the given names. Within a directory, a later name overrides an earlier one. */
 async function readRules(entries: Entry[], names: string[], ignoresCase: boolean): Promise<Rules> {
   const { default: ignore } = await import("ignore");
+  const newIgnore = () => ignore({ ignorecase: ignoresCase, allowRelativePaths: true });
 
-  const rules: Rules = new Map();
+  const byDirectory = new Map<string, Ignore>();
   for (const name of names) {
     for (const { path, file, link } of entries) {
       if (path !== name && !path.endsWith(`/${name}`)) continue;
@@ -56,22 +77,23 @@ async function readRules(entries: Entry[], names: string[], ignoresCase: boolean
       }
 
       const directory = path.slice(0, -name.length);
-      const patterns = rules.get(directory) ?? ignore({ ignorecase: ignoresCase, allowRelativePaths: true });
-      rules.set(directory, patterns.add(text));
+      const patterns = byDirectory.get(directory) ?? newIgnore();
+      byDirectory.set(directory, patterns.add(text));
     }
   }
 
   // As in Git, the rules of a subdirectory override those of its parents, so they come last.
-  return new Map([...rules].sort(([a], [b]) => a.length - b.length));
+  const sorted = [...byDirectory].sort(([a], [b]) => a.length - b.length);
+  return sorted.map(([directory, patterns]) => [directory, matcherOf(patterns, newIgnore)]);
 }
 
 /** Returns what the last matching pattern says about a path. A directory's path must end in a slash. */
 function match(rules: Rules, path: string): "ignored" | "included" | undefined {
   let result: ReturnType<typeof match>;
-  for (const [directory, patterns] of rules) {
+  for (const [directory, matcher] of rules) {
     if (path === directory || !path.startsWith(directory)) continue;
 
-    const { ignored, unignored } = patterns.test(path.slice(directory.length));
+    const { ignored, unignored } = matcher(path.slice(directory.length));
     if (ignored) result = "ignored";
     if (unignored) result = "included";
   }
