@@ -39,10 +39,13 @@ export function importanceOf(name: string): number {
   return datasetScore(name) + kindScore(name);
 }
 
-/** Scores validation metrics above test metrics, and test metrics above the rest. It always outweighs kindScore. */
+/**
+ * Scores validation metrics above test metrics, and test metrics above the rest. It always outweighs kindScore. Only
+ * whole words count, as in the server's package jobmetrics, so "latest_loss" isn't a test metric.
+ */
 function datasetScore(name: string): number {
   if (/(^|[^a-z])(val|valid|validation|eval|dev)($|[^a-z])/i.test(name)) return 6;
-  if (/test/i.test(name)) return 3;
+  if (/(^|[^a-z])test($|[^a-z])/i.test(name)) return 3;
   return 0;
 }
 

@@ -56,6 +56,8 @@ test("each framework's held-out loss decides, and its speed never does", () => {
   assert.equal(first("train/loss", "eval/runtime", "eval/samples_per_second", "eval/loss"), "eval/loss");
   assert.equal(first("eval/samples_per_second", "eval_steps_per_second", "train/loss"), "train/loss");
   assert.equal(first("train/epoch_loss", "evaluation_loss_vs_iterations", "validation/epoch_loss"), "validation/epoch_loss");
+  assert.equal(first("latest_loss", "test/acc"), "test/acc");
+  assert.equal(first("train_loss", "fastest_lap"), "train_loss");
   assert.ok(isProgress("train/epoch"));
 });
 
