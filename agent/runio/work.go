@@ -17,6 +17,7 @@ type work struct {
 	mu     sync.Mutex
 	end    func()      // nil while the connection doesn't count
 	quiet  *time.Timer // ends the work on a stream; nil for other connections
+	until  time.Time   // when the work on a stream ends, unless another message arrives
 	closed bool
 }
 
@@ -47,32 +48,42 @@ func (w *work) extend() {
 		w.end = end
 	}
 
+	w.until = time.Now().Add(streamQuietTime)
 	if w.quiet == nil {
-		w.quiet = time.AfterFunc(streamQuietTime, w.pause)
+		w.quiet = time.AfterFunc(streamQuietTime, w.pauseIfQuiet)
 	} else {
 		w.quiet.Reset(streamQuietTime)
 	}
 }
 
-// pause stops counting the connection until the next call to extend.
-func (w *work) pause() {
+// pauseIfQuiet stops counting the connection until the next call to extend. The timer calls it.
+func (w *work) pauseIfQuiet() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.quiet != nil {
-		w.quiet.Stop()
+	// A message may have arrived while this call was waiting for the lock. In that case, the timer fires again later.
+	if time.Now().Before(w.until) {
+		return
 	}
-	if w.end != nil {
-		w.end()
-		w.end = nil
-	}
+	w.endLocked()
 }
 
 // close stops counting the connection for good.
 func (w *work) close() {
 	w.mu.Lock()
-	w.closed = true
-	w.mu.Unlock()
+	defer w.mu.Unlock()
 
-	w.pause()
+	w.closed = true
+	if w.quiet != nil {
+		w.quiet.Stop()
+	}
+	w.endLocked()
+}
+
+// endLocked stops counting the connection. The caller must hold w.mu.
+func (w *work) endLocked() {
+	if w.end != nil {
+		w.end()
+		w.end = nil
+	}
 }
