@@ -93,11 +93,18 @@ func Detect(dir fs.FS, image string) (*File, error) {
 func (f *File) useImage(image string) {
 	f.Image = image
 
-	repository, _, _ := strings.Cut(image, ":")
-	torchRepository, _, _ := strings.Cut(torchImage, ":")
-	if strings.HasSuffix(repository, torchRepository) {
+	if strings.HasSuffix(repositoryOf(image), repositoryOf(torchImage)) {
 		f.Missing = slices.DeleteFunc(f.Missing, isInTorchImage)
 	}
+}
+
+// repositoryOf returns an image's name without its tag and digest. A colon before the last slash is a registry's port.
+func repositoryOf(image string) string {
+	image, _, _ = strings.Cut(image, "@")
+	if colon := strings.LastIndex(image, ":"); colon > strings.LastIndex(image, "/") {
+		return image[:colon]
+	}
+	return image
 }
 
 // String returns the file's content.

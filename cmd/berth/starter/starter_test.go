@@ -141,6 +141,21 @@ func TestOwnImageKeepsItsPackages(t *testing.T) {
 	}
 }
 
+func TestTorchImageOnRegistryWithPort(t *testing.T) {
+	for image, hasTorch := range map[string]bool{
+		"registry.lab:5000/pytorch/pytorch:2":           true,
+		"registry.lab:5000/pytorch/pytorch":             true,
+		"registry.lab:5000/pytorch/pytorch:2@sha256:00": true,
+		"registry.lab:5000/python:3":                    false,
+	} {
+		f := File{Missing: []string{"torch"}}
+		f.useImage(image)
+		if got := len(f.Missing) == 0; got != hasTorch {
+			t.Errorf("%s: has torch = %v, want %v", image, got, hasTorch)
+		}
+	}
+}
+
 func TestPixiWithoutLinux(t *testing.T) {
 	for platform, warns := range map[string]bool{"osx-arm64": true, "linux-64": false} {
 		f := detect(t, "pixi.toml", "platforms = ['"+platform+"']")
