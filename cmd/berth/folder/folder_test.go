@@ -68,8 +68,8 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// TestGrants checks that grants belong to one image and one folder, and stay.
-func TestGrants(t *testing.T) {
+// TestApprovals checks that approvals belong to one image and one folder, and stay.
+func TestApprovals(t *testing.T) {
 	tier.Invariant(t)
 	top := makeFolders(t, "a", "b")
 	t.Setenv("XDG_STATE_HOME", filepath.Join(top, "state"))
@@ -99,7 +99,7 @@ func TestGrants(t *testing.T) {
 	if err := a.Approve("image", []string{"files"}); err != nil || len(a.Approved("image")) == 0 {
 		t.Fatalf("%v, and the image may have %q", err, a.Approved("image"))
 	}
-	if err := os.WriteFile(a.grantsFile(), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(a.approvalsFile(), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := a.Approved("image"); len(got) > 0 {
@@ -107,7 +107,7 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-func TestNoGrantsWithoutBirth(t *testing.T) {
+func TestNoApprovalsWithoutBirth(t *testing.T) {
 	f := &Folder{ID: "id", Path: filepath.Join(t.TempDir(), "missing"), state: t.TempDir()}
 	if err := f.Approve("image", []string{"files"}); err != nil || len(f.Approved("image")) > 0 {
 		t.Errorf("%v, and the image may have %q", err, f.Approved("image"))

@@ -87,7 +87,10 @@ func (n *createFlags) blameUpload(err error) error {
 func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
 	checkRegistry bool) (*model.Instance, error) {
 	planned, err := planInstance(ctx, cl, r, checkRegistry)
-	return planned, n.explainRefusal(ctx, cl, r, err)
+	if err != nil {
+		return planned, n.explainRefusal(ctx, cl, r, err)
+	}
+	return planned, nil
 }
 
 // explainRefusal finds the settings that made the server reject r, and adds their locations to err. err may be nil.

@@ -257,7 +257,10 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 	}
 
 	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
-	return n.blame(err, "follow-links") // nil if err is nil
+	if err != nil {
+		return n.blame(err, "follow-links")
+	}
+	return nil
 }
 
 // dropInstanceOnlySettings clears the top-level settings that are meant for an instance, so that a job doesn't inherit

@@ -161,8 +161,10 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 		command = []string{strictScript(command[0])}
 	}
 
-	err = setCommand(ctx, cl, &n.request, command)
-	return n.blameTemplate(err)
+	if err := setCommand(ctx, cl, &n.request, command); err != nil {
+		return n.blameTemplate(err)
+	}
+	return nil
 }
 
 // hasSetup reports whether to use the setup in berth.yaml. A setup installs dependencies and saves the result as an
