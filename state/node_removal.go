@@ -124,7 +124,7 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 
 	if v.MayHaveData() && t.isKeptAsLost(v) {
 		lost := *v
-		lost.AwaitsMember = false // stop holding the volume for its array task, which needs a new one to start again
+		lost.AwaitsMember = false // an array task that starts again gets a new volume
 		lost.TrimIndex = 0        // cancel any request for the node to free space on the volume
 		if lost.AwaitsNode {
 			// The volume's retention was on hold until the node came back. It never will, so the period starts now.
