@@ -120,8 +120,8 @@ func TestSharedCode(t *testing.T) {
 	}
 	submit("sweep", "v1", "printf +{index} >>version; cp version $BERTH_RESULTS", "--array", "0-2")
 	d.Run("wait", "sweep")
-	trees, _ := filepath.Glob(filepath.Join(d.Data(), "code/*/content/*/version"))
-	equal(t, "the unpacked copies", len(trees), 1)
+	used, _ := filepath.Glob(filepath.Join(d.Data(), "code/*/users")) // a spare has never had any
+	equal(t, "the unpacked copies that the tasks used", len(used), 1)
 
 	submit("long", "v2", "sleep 1000")
 	d.WaitFor("long", "running")
