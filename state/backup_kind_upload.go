@@ -13,7 +13,7 @@ import (
 // An upload is an archive of a user's files, which the node unpacks into the volume before a run starts. It's in
 // Spec.Upload until it has been unpacked. After that, a job keeps it in Instance.Code in case it gets a new volume.
 
-// The node that runs a job keeps a copy of its archive, so a backup would only be a third one. Backups are encrypted and
+// The node that runs a job keeps a copy of its archive, so a backup would only be a third one. A backup is always
 // complete, while that node only fetches what changed. These delays spare most edits the cost of a backup.
 const (
 	// uploadFetchTime is how long a backup waits for a run's node to fetch the archive and start the run.

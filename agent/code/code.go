@@ -1,9 +1,9 @@
 // Package code unpacks a job's upload once per node, and shares the files between jobs as the read-only lower layer of
 // their data directories.
 //
-// An upload is a tar archive of the user's code, and a tree is an unpacked copy of it. The Store caches trees, and calls
-// the directory of each one an item. A job's own volume, its Disk, keeps a copy of the archive, so that the tree can be
-// rebuilt on any node. See DESIGN.md.
+// An upload is a tar archive of the user's code, and a tree is an unpacked copy of it. The Store caches trees, and
+// calls the directory of each one an item. A job's own volume, its Disk, keeps a copy of the archive, so that the tree
+// can be rebuilt on any node. See DESIGN.md.
 package code
 
 import (

@@ -85,7 +85,8 @@ var rows = []row{
 		name:     "worker-bytes",
 		what:     "A worker's traffic for one edited line",
 		baseline: "rsync",
-		method: "Both directions of its network interface, from the edit until it has cleaned up after a 4-second job. " +
+		method: "Both directions of its network interface, " +
+			"from the edit until it has cleaned up after a 4-second job. " +
 			"A job that has to queue, or runs for an hour, also gets a [backup](internals/rules/backups.md#uploads) " +
 			"of its whole upload.",
 		goal: 5,
