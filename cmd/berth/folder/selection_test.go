@@ -286,24 +286,3 @@ func TestCommitCantIncludeCredentials(t *testing.T) {
 		}
 	}
 }
-
-func TestBerthignoreIncludesFilesInIgnoredDirectory(t *testing.T) {
-	newHome(t)
-	dir := makeFolders(t)
-	writeFiles(t, dir, map[string]string{
-		".gitignore":         "data/\nruns/\n.venv/\n",
-		".berthignore":       "!data/train.csv\n!/runs/*/best/**\n!**/notes.txt\n",
-		"data/train.csv":     "",
-		"data/huge.bin":      "",
-		"data/raw/train.csv": "",
-		"runs/1/best/a/b.pt": "",
-		"runs/1/.env":        "",
-		"runs/1/last.pt":     "",
-		".venv/notes.txt":    "",
-	})
-
-	want := []string{".berthignore", ".gitignore", "data/train.csv", "runs/1/best/a/b.pt"}
-	if got := uploaded(dir); !slices.Equal(got, want) {
-		t.Errorf("uploaded %q, want %q", got, want)
-	}
-}

@@ -60,8 +60,14 @@ function matcherOf(patterns: Ignore, newIgnore: () => Ignore): Matcher {
 /** The patterns of one kind of ignore file, for each directory that has any. Parents come before their children. */
 type Rules = [directory: string, matcher: Matcher][];
 
-/** Reads the ignore files with the given names. Within a directory, a later name overrides an earlier one. */
-async function readRules(entries: Entry[], names: string[], ignoresCase: boolean): Promise<Rules> {
+/** Matches a "!" pattern that spells out the way into a directory, such as !data/train.csv. */
+const inclusion = /^!(?!\/?\*\*\/)\/?[^/]+\/[^/\s]/;
+
+/**
+ * Reads the ignore files with the given names. Within a directory, a later name overrides an earlier one. If `only` is
+ * given, lines that don't match it are left out.
+ */
+async function readRules(entries: Entry[], names: string[], ignoresCase: boolean, only?: RegExp): Promise<Rules> {
   const { default: ignore } = await import("ignore");
   const newIgnore = () => ignore({ ignorecase: ignoresCase, allowRelativePaths: true });
 
@@ -78,7 +84,8 @@ async function readRules(entries: Entry[], names: string[], ignoresCase: boolean
 
       const directory = path.slice(0, -name.length);
       const patterns = byDirectory.get(directory) ?? newIgnore();
-      byDirectory.set(directory, patterns.add(text));
+      const lines = text.split(/\r?\n/).filter((line) => only?.test(line) ?? true);
+      byDirectory.set(directory, patterns.add(lines));
     }
   }
 
@@ -117,6 +124,8 @@ function findHomes(entries: Entry[]): Set<string> {
 interface Filters {
   gitRules: Rules;
   berthRules: Rules;
+  /** The patterns of the top .berthignore that reach into directories that git ignores. */
+  inclusions: Rules;
   homes: Set<string>;
 }
 
@@ -129,8 +138,11 @@ function isAlwaysSkipped({ homes }: Filters, path: string, isDirectory: boolean)
   return isBookkeeping || isCredentialFile || isHiddenInHome;
 }
 
-/** "forced" is for a path that git ignores but a .berthignore includes, and for everything in it. */
-type Verdict = "skipped" | "kept" | "forced";
+/**
+ * "ignored" is for a path that only git ignores. "forced" is for such a path that a .berthignore includes. Both apply
+ * to everything in a directory.
+ */
+type Verdict = "skipped" | "ignored" | "kept" | "forced";
 
 /** Decides about one file or directory, given the verdict on the directory that contains it. */
 function judge(filters: Filters, parent: Verdict, path: string, isDirectory: boolean): Verdict {
@@ -141,17 +153,20 @@ function judge(filters: Filters, parent: Verdict, path: string, isDirectory: boo
   const berthRule = match(filters.berthRules, key);
   if (berthRule === "ignored") return "skipped";
   if (parent === "forced") return "forced";
+  if (parent === "ignored") return match(filters.inclusions, key) === "included" ? "forced" : "ignored";
 
   const isIgnoredByGit = match(filters.gitRules, key) === "ignored";
   if (!isIgnoredByGit) return "kept";
-  return berthRule === "included" ? "forced" : "skipped";
+  return berthRule === "included" ? "forced" : "ignored";
 }
 
 /** Returns the entries to upload. The ignore files must be among them. */
 export async function withoutIgnored(entries: Entry[], ignoresCase = false): Promise<Entry[]> {
+  const topLevel = entries.filter(({ path }) => !path.includes("/"));
   const filters: Filters = {
     gitRules: await readRules(entries, [excludeFile, ".gitignore"], ignoresCase),
     berthRules: await readRules(entries, [".berthignore"], ignoresCase),
+    inclusions: await readRules(topLevel, [".berthignore"], ignoresCase, inclusion),
     homes: findHomes(entries),
   };
 
@@ -168,6 +183,7 @@ export async function withoutIgnored(entries: Entry[], ignoresCase = false): Pro
     }
 
     const isDirectory = !file && !link;
-    return judge(filters, parent, path, isDirectory) !== "skipped";
+    const verdict = judge(filters, parent, path, isDirectory);
+    return verdict === "kept" || verdict === "forced";
   });
 }
