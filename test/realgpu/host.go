@@ -15,6 +15,7 @@ import (
 
 	"berth/api/client"
 	"berth/gpu"
+	"berth/model"
 	"berth/test/support/hosts"
 )
 
@@ -72,6 +73,9 @@ func (s *suite) startBerthd(ctx context.Context) (string, error) {
 	if err := s.start(ctx); err != nil {
 		return "", err
 	}
+	if err := s.awaitNode(ctx); err != nil {
+		return "", err
+	}
 	return "", interruptibly(ctx, func() error {
 		image, err := buildImage(s.program("berthd"))
 		if err == nil {
@@ -90,6 +94,33 @@ func (s *suite) start(ctx context.Context) error {
 			return final{fmt.Errorf("berthd exited:\n%s", lastLines(s.host.Log()))}
 		}
 		_, err := s.host.Client().Cluster(ctx)
+		return err
+	})
+}
+
+// notReadyPolls is how often the node may report a problem before the test gives up. A problem can be temporary, for
+// example while containerd starts.
+const notReadyPolls = 20
+
+// awaitNode waits until the node accepts runs. If it doesn't, every later step would only time out in the queue.
+func (s *suite) awaitNode(ctx context.Context) error {
+	problems := 0
+	return await(ctx, func() error {
+		node, err := berthJSON[model.Node](ctx, s, "admin", "node", "get", s.host.Name)
+		if err != nil {
+			return err
+		}
+		if node.Ready {
+			return nil
+		}
+
+		err = fmt.Errorf("the node isn't ready: %s", node.Message)
+		if node.Reason != "starting" {
+			problems++
+		}
+		if problems >= notReadyPolls {
+			return final{err}
+		}
 		return err
 	})
 }

@@ -182,6 +182,23 @@ func TestInstalledBerthIsLeftAlone(t *testing.T) {
 	wantAll(t, runToEnd(t, o, driver, false), "berthd is running on this machine", "-     Start a private berthd", "-- berthd.log --\n(empty)")
 }
 
+func TestStopsIfTheNodeIsNotReady(t *testing.T) {
+	tier.Gate(t)
+	need.Containers(t)
+
+	// The node can't add its firewall rules. It can still list them, which the cleanup needs.
+	driver := newStub(t, 1, -1)
+	if err := driver.write("iptables-restore", "#!/bin/sh\necho no conntrack module >&2; exit 1\n"); err != nil {
+		t.Fatal(err)
+	}
+
+	later := step{"later", func(*suite, context.Context) (string, error) { return "", nil }}
+	report := runToEnd(t, stubOptions(t, driver, later), driver, false)
+
+	summary, _, _ := strings.Cut(report, "-- commands.txt --")
+	wantAll(t, summary, "FAIL  Start a private berthd", "the node isn't ready", "no conntrack module", "-     later")
+}
+
 func TestSelectCards(t *testing.T) {
 	rows := [][]string{{"0", "GPU-a", "T4"}, {"1", "GPU-b", "T4"}}
 	for _, test := range []struct{ busy, chosen, want string }{
