@@ -109,7 +109,7 @@ func (f *fitter) takePart(dir entry) (rest []entry) {
 		return whole
 	}
 
-	entries := f.search(f.source, dir.name)
+	entries := f.searchPartOf(f.source, dir.name)
 	groups := groupNumbered(entries)
 
 	// search lists the directory itself if it couldn't read all of its entries.

@@ -3,7 +3,6 @@ package outputs
 import (
 	"context"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -17,14 +16,14 @@ import (
 
 // leftOutBy returns the outputs that a plan leaves out, anywhere on the volume.
 func (v *volume) leftOutBy(p *plan) []entry {
-	// Start with a fresh budget. If a dataset had used up the old one, no other place could be searched, and each would
-	// be reported as possibly having outputs.
+	// All searches share v.budget, the number of entries that they may still read. Refill it: if a dataset had used it
+	// up during planning, no other place could be searched, and each would be reported as possibly having outputs.
 	v.budget = maxSearchedEntries
 	others := v.searchRootLayer(p.source)
 	others = append(others, v.searchAround(runtime.DiskData, p.source)...)
 
-	// This has to come last, because it goes through the hidden entries that the earlier searches have skipped.
-	others = append(others, v.searchHidden(p.source)...)
+	// The searches above don't look into hidden entries, but remember them for this step (see hidden.go).
+	others = append(others, v.measureHiddenWork(p.source)...)
 
 	// Programs save models in all kinds of places, so look everywhere before concluding that the job has none.
 	if dirs := v.findStrayModels(p.source, others); len(dirs) > 0 && !v.resultsHaveModel() {
@@ -46,11 +45,11 @@ func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 		// berth deletes a finished job's root layer regardless of the storage policy, so the user never agreed to
 		// losing these files.
 		return true
-	case p.choice == written:
+	case p.choice == declaredByJob:
 		// A job that only sends its logs or plots to $BERTH_RESULTS must not lose its model.
 		return slices.ContainsFunc(leftOut, entry.mayHaveModel) && !v.resultsHaveModel()
 	default:
-		// The user named the directory to keep.
+		// The user has said with --results which directory to keep.
 		return false
 	}
 }
@@ -70,7 +69,7 @@ func NeedsRootLayer(dir string) bool {
 	}
 
 	p := v.plan()
-	if p.choice == named && isWithin(p.source, rootLayer) {
+	if p.choice == declaredByFlag && isWithin(p.source, rootLayer) {
 		return true
 	}
 	all := slices.Concat(p.taken, v.leftOutBy(&p))
@@ -80,60 +79,79 @@ func NeedsRootLayer(dir string) bool {
 // searchAround returns the entries with outputs below area, apart from source.
 func (v *volume) searchAround(area, source string) (found []entry) {
 	if !isWithin(source, area) {
-		return v.search(area, area)
+		return v.search(area)
 	}
 
 	// Climb from source up to area, and search the siblings at each level.
 	for inner := source; inner != area; inner = path.Dir(inner) {
 		parent := path.Dir(inner)
-		found = append(found, v.searchExcept(parent, parent, func(name string) bool { return name == inner })...)
+		names, unlisted := v.list(parent)
+		siblings := slices.DeleteFunc(names, func(name string) bool { return name == inner })
+
+		found = append(found, unlisted...)
+		found = append(found, v.measureEach(parent, siblings)...)
 	}
 	return found
 }
 
 // searchRootLayer returns the entries with outputs outside the data directory, such as ~/ray_results, apart from source.
 func (v *volume) searchRootLayer(source string) (found []entry) {
-	workDir := v.workDir()
-
-	// A directory is split up if it leads to the job's own directories, or if many programs share it, as with /tmp. Its
-	// entries are then judged and named one by one.
-	isSplitUp := func(name string) bool {
-		leadsToJob := isWithin(workDir, name) || isWithin(source, name)
-		return name != source && (leadsToJob || hasUnrelatedEntries(name)) && v.isDir(name)
-	}
-
 	for queue := []string{rootLayer}; len(queue) > 0; queue = queue[1:] {
-		dir := queue[0]
-
-		var later []string // the subdirectories to split up
-		entries := v.searchExcept(dir, dir, func(name string) bool {
-			if isSplitUp(name) {
-				later = append(later, name)
-				return true
-			}
-			return name == source || isSystemDir(name) || isDownloadDir(name)
-		})
-
-		// Packages that the job added to one of the image's Python environments aren't outputs. The search can't skip
-		// them by itself, because the files that mark an environment are in the image, and not in the root layer.
-		for _, e := range entries {
-			switch e.environment {
-			case "": // it has no environment
-				found = append(found, e)
-			case e.name: // it's nothing but the environment
-			default: // it has an environment somewhere inside
-				later = append(later, e.name)
-			}
-		}
-		queue = append(queue, later...)
+		entries, mixedDirs := v.searchRootLayerDir(queue[0], source)
+		found = append(found, entries...)
+		queue = append(queue, mixedDirs...)
 	}
 
-	// Drop the entries that showed no outputs, even if they were too large or too deep to search in full. But if the
-	// whole budget is gone, some of them may not have been searched at all, so keep them.
-	searchedEach := v.budget > 0
-	return slices.DeleteFunc(found, func(e entry) bool {
-		return v.isScratch(e.name) || (searchedEach && e.files == 0)
-	})
+	found = slices.DeleteFunc(found, func(e entry) bool { return v.isScratch(e.name) })
+	if v.budget <= 0 {
+		// The search ended early, so an entry that shows no outputs may not have been searched at all.
+		return found
+	}
+
+	// Every entry was searched. Drop those that showed no outputs, even if they were too large to search in full.
+	return slices.DeleteFunc(found, func(e entry) bool { return e.files == 0 })
+}
+
+// searchRootLayerDir returns the entries with outputs in one directory of the root layer, apart from source. Some
+// subdirectories mix outputs with other files, so they can't be reported as a whole. It returns those as mixedDirs, for
+// the caller to search in the same way.
+func (v *volume) searchRootLayerDir(dir, source string) (found []entry, mixedDirs []string) {
+	workDir := v.workDir()
+	names, unlisted := v.list(dir)
+	found = append(found, unlisted...)
+
+	// A directory is mixed if it leads to the job's own directories, or if many programs share it, as with /tmp.
+	var candidates []string
+	for _, name := range names {
+		if name == source {
+			continue
+		}
+
+		leadsToJob := isWithin(workDir, name) || isWithin(source, name)
+		if (leadsToJob || hasUnrelatedEntries(name)) && v.isDir(name) {
+			mixedDirs = append(mixedDirs, name)
+		} else if !isSystemDir(name) && !isDownloadDir(name) {
+			candidates = append(candidates, name)
+		}
+	}
+
+	// Packages that the job added to one of the image's Python environments aren't outputs, so a directory that
+	// contains such an environment is mixed too. That only shows after measuring, because the files that mark an
+	// environment are in the image, and not in the root layer.
+	for _, e := range v.measureEach(dir, candidates) {
+		isEnvironment := e.environment == e.name
+		if isEnvironment {
+			continue
+		}
+
+		containsEnvironment := e.environment != ""
+		if containsEnvironment {
+			mixedDirs = append(mixedDirs, e.name)
+		} else {
+			found = append(found, e)
+		}
+	}
+	return found, mixedDirs
 }
 
 // isScratch reports whether a name in the root layer is in /tmp or a system directory, and the job doesn't work there.
@@ -148,9 +166,10 @@ func (v *volume) isScratch(name string) bool {
 func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
 	const maxDirs = 20
 
-	skipped := map[string]bool{source: true}
+	// covered has the entries that are accounted for, and so needn't be searched.
+	covered := map[string]bool{source: true}
 	for _, e := range known {
-		skipped[e.name] = true
+		covered[e.name] = true
 	}
 
 	budget := maxSearchedPerTop
@@ -159,7 +178,7 @@ func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
 		switch {
 		case budget < 0 || len(dirs) == maxDirs:
 			return false, fs.SkipAll
-		case skipped[name] || skipped[path.Dir(name)]:
+		case covered[name] || covered[path.Dir(name)]:
 			return false, nil
 		case info.IsDir():
 			return !holdsOthersModels(name), nil
@@ -167,8 +186,8 @@ func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
 
 		if modelLikelihood(name, info) == surelyModel && v.isNew(name, info) {
 			dir := path.Dir(name)
-			skipped[dir] = true
-			dirs = append(dirs, v.measure(dir, dir))
+			covered[dir] = true
+			dirs = append(dirs, v.measureDir(dir))
 		}
 		return false, nil
 	}
@@ -180,43 +199,4 @@ func (v *volume) findStrayModels(source string, known []entry) (dirs []entry) {
 func (v *volume) isDir(name string) bool {
 	info, err := v.root.Lstat(name)
 	return err == nil && info.IsDir()
-}
-
-// maxHidden limits volume.hidden.
-const maxHidden = 1000
-
-// noteIgnored remembers an entry that a search has skipped, if it may hold the job's work, as .checkpoints does.
-func (v *volume) noteIgnored(name string) {
-	// A hidden file that's smaller than this is a setting, a lock or a key, unless it's named like a model.
-	const minFileBytes = 1 << 20
-
-	base := path.Base(name)
-	if !strings.HasPrefix(base, ".") || slices.Contains(toolEntries, base) || len(v.hidden) == maxHidden {
-		return
-	}
-	info, err := v.root.Lstat(name)
-	if err != nil {
-		return
-	}
-
-	isWork := info.Size() >= minFileBytes || modelLikelihood(base, info) == surelyModel
-	if info.IsDir() || (isWork && v.isNew(name, info)) {
-		v.hidden[name] = true
-	}
-}
-
-// searchHidden measures the hidden entries that earlier searches have skipped in the working directory or in source.
-// They never become results, because they may be credentials.
-func (v *volume) searchHidden(source string) (found []entry) {
-	workDir := v.workDir()
-	if len(v.hidden) == maxHidden { // there may be more
-		found = append(found, entry{name: workDir, isDir: true, uncounted: true})
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(v.hidden)) {
-		if isWithin(name, workDir) || isWithin(name, source) {
-			found = append(found, v.measure(path.Dir(name), name))
-		}
-	}
-	return found
 }

@@ -123,7 +123,7 @@ func TestWhatIsLeftOut(t *testing.T) {
 func TestHiddenFilesHideNoHiddenDirectory(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")
-	for i := range maxHidden {
+	for i := range maxHiddenWork {
 		v.write(fmt.Sprint("data/p/images/._", i))
 	}
 	v.write("data/p/out/.checkpoints/1")

@@ -21,8 +21,9 @@ const maxLinkTime = 2 * time.Minute
 // Link makes a job's outputs its results, by hard-linking them into the results directory of the volume mounted at dir.
 // No container may be running on the volume.
 //
-// If the outputs are already linked, Link only returns the outcome. That's nil if there has never been anything to
-// report. After an error or a crash, the next call continues the work.
+// If the outputs are already linked, Link only returns the outcome. The outcome is nil if no attempt of the job has had
+// collected results, outputs that were left out, or a warning. After an error or a crash, the next call continues the
+// work.
 func Link(ctx context.Context, dir string) (*Outcome, error) {
 	return linkWithin(ctx, dir, maxLinkTime)
 }
@@ -67,7 +68,7 @@ func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome,
 
 // link carries out a plan.
 func (v *volume) link(ctx context.Context, p *plan) error {
-	if p.choice != named && len(p.taken) == 0 {
+	if p.choice != declaredByFlag && len(p.taken) == 0 {
 		return nil
 	}
 
@@ -89,7 +90,7 @@ func (v *volume) link(ctx context.Context, p *plan) error {
 		}
 	}
 
-	if p.choice == named {
+	if p.choice == declaredByFlag {
 		walkErr := walkAll(ctx, v.root, p.source, func(name string, info fs.FileInfo) (bool, error) {
 			add(name, info)
 			return true, nil

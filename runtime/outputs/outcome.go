@@ -63,9 +63,9 @@ func explain(p *plan, linkErr error) string {
 		return "Adding them failed: " + withoutPaths(linkErr).Error()
 	case len(p.tooLarge) > 0:
 		return fmt.Sprintf("Without --results DIR, results are limited to %s and %d files", words.Bytes(MaxBytes), MaxFiles)
-	case p.choice == named:
+	case p.choice == declaredByFlag:
 		return "Results come from the --results directory"
-	case p.choice == written:
+	case p.choice == declaredByJob:
 		return "The job wrote files to $BERTH_RESULTS, so only those are results"
 	default:
 		return "Results come from the working directory, without its hidden files"

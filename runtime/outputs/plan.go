@@ -15,39 +15,39 @@ type plan struct {
 	// source is the directory whose files can become results.
 	source string
 	choice choice
-	// The outputs in source are divided among these lists. All three are empty if choice is named.
+	// The outputs in source are divided among these lists. All three are empty if choice is declaredByFlag.
 	taken      []entry // they become results
 	tooLarge   []entry // they exceed the limits
 	overridden []entry // what the job wrote to $BERTH_RESULTS takes their place
 }
 
-// choice says who chose a job's results.
+// choice says who chose a job's results. They're either collected by berth, or declared by the user in one of two ways.
 type choice int
 
 const (
-	collected choice = iota // berth takes the entries that fit
-	named                   // the user named source, which is taken whole
-	written                 // the job wrote its results to $BERTH_RESULTS
+	collected      choice = iota // berth takes the entries that fit
+	declaredByFlag               // the user named source with --results, and it's taken whole
+	declaredByJob                // the job wrote its results to $BERTH_RESULTS
 )
 
 // plan chooses the results. It doesn't change anything, so the job may be running.
 func (v *volume) plan() plan {
 	if dir := v.namedDir(); dir != "" {
-		return plan{source: dir, choice: named}
+		return plan{source: dir, choice: declaredByFlag}
 	}
 
 	source := v.workDir()
-	entries := v.search(source, source)
+	entries := v.search(source)
 	if len(entries) == 0 && isWithin(source, rootLayer) {
 		// The job started in a directory of its image, but may have changed to the data directory.
 		source = runtime.DiskData
-		entries = v.search(source, source)
+		entries = v.search(source)
 	}
 
 	// A job that has written more than metrics to $BERTH_RESULTS has chosen its own results.
 	declared := v.declaredNames()
 	if slices.ContainsFunc(declared, func(base string) bool { return !isMetricsFile(base) }) {
-		return plan{source: source, choice: written, overridden: entries}
+		return plan{source: source, choice: declaredByJob, overridden: entries}
 	}
 
 	p := plan{source: source, choice: collected}
@@ -68,7 +68,7 @@ func (v *volume) plan() plan {
 
 // entriesToLink returns the entries that become results.
 func (p *plan) entriesToLink() []entry {
-	if p.choice == named {
+	if p.choice == declaredByFlag {
 		// The directory is taken whole, so it hasn't been searched and its size is unknown.
 		return []entry{{name: p.source, isDir: true, uncounted: true}}
 	}

@@ -46,7 +46,7 @@ func readPreview(dir string) (*Preview, error) {
 	defer v.close()
 
 	p := v.plan()
-	if p.choice == named {
+	if p.choice == declaredByFlag {
 		names, err := readNames(v.root, p.source, maxPreviewed)
 		return &Preview{Dir: v.Job.pathOf(p.source), Files: []string{"."}, Top: v.statAll(p.source, names)}, err
 	}

@@ -61,8 +61,8 @@ type volume struct {
 	root *os.Root
 
 	budget int // how many more entries may be read in search of outputs
-	// hidden has the hidden entries that searches have skipped so far, if they may hold the job's work.
-	hidden map[string]bool
+	// hiddenWork has the hidden entries that searches have passed so far, if they may hold the job's work.
+	hiddenWork map[string]bool
 	// restoration is readRestoration, but only reads the file once.
 	restoration func() restoration
 }
@@ -72,7 +72,7 @@ func (r *record) hasJob() bool { return !r.Since.IsZero() }
 
 // openVolume opens the volume mounted at dir. The caller must close it.
 func openVolume(dir string) (*volume, error) {
-	v := &volume{dir: dir, budget: maxSearchedEntries, hidden: map[string]bool{}}
+	v := &volume{dir: dir, budget: maxSearchedEntries, hiddenWork: map[string]bool{}}
 	v.restoration = sync.OnceValue(v.readRestoration)
 
 	data, err := tenantfiles.ReadFile(dir, recordFile, maxRecordBytes)

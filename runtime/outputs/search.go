@@ -41,28 +41,38 @@ func (e entry) mayHaveModel() bool { return e.model >= maybeModel || e.uncounted
 
 func (e entry) isInRootLayer() bool { return isWithin(e.name, rootLayer) }
 
-// search returns the entries of dir that have outputs in them. dir is source or is below it. If dir can't be listed in
-// full, the result also has dir itself, as an uncounted entry.
-func (v *volume) search(source, dir string) []entry {
-	return v.searchExcept(source, dir, func(string) bool { return false })
+// search returns the entries of dir that have outputs in them. If dir can't be listed in full, the result also has dir
+// itself, as an uncounted entry.
+func (v *volume) search(dir string) []entry { return v.searchPartOf(dir, dir) }
+
+// searchPartOf is like search, for a dir that would be copied as a part of source. That matters for symlinks, which
+// only count as outputs if they lead to somewhere in source.
+func (v *volume) searchPartOf(source, dir string) []entry {
+	names, unlisted := v.list(dir)
+	return append(unlisted, v.measureEach(source, names)...)
 }
 
-// searchExcept is like search, but doesn't look at the names that skip returns true for.
-func (v *volume) searchExcept(source, dir string, skip func(name string) bool) (found []entry) {
+// list returns the full names of dir's entries, and subtracts their number from v.budget. If it can't list them all,
+// unlisted has a single uncounted entry for dir, which stands for the rest.
+func (v *volume) list(dir string) (names []string, unlisted []entry) {
 	limit := min(v.budget, maxSearchedPerTop)
-	names, err := readNames(v.root, dir, limit+1)
-	if err != nil || len(names) > limit {
-		found = append(found, entry{name: dir, isDir: true, uncounted: true})
+	bases, err := readNames(v.root, dir, limit+1)
+	if err != nil || len(bases) > limit {
+		unlisted = []entry{{name: dir, isDir: true, uncounted: true}}
 	}
-	v.budget -= min(len(names), limit)
+	v.budget -= min(len(bases), limit)
 
-	for _, base := range names {
-		name := path.Join(dir, base)
-		if skip(name) {
-			continue
-		}
-		if IsIgnored(base) {
-			v.noteIgnored(name)
+	for _, base := range bases {
+		names = append(names, path.Join(dir, base))
+	}
+	return names, unlisted
+}
+
+// measureEach measures files and directories in source, and returns those that have outputs or may have some.
+func (v *volume) measureEach(source string, names []string) (found []entry) {
+	for _, name := range names {
+		if IsIgnored(path.Base(name)) {
+			v.rememberIfHiddenWork(name)
 			continue
 		}
 		if e := v.measure(source, name); e.files > 0 || e.uncounted {
@@ -72,7 +82,11 @@ func (v *volume) searchExcept(source, dir string, skip func(name string) bool) (
 	return found
 }
 
-// measure adds up the outputs in top, which is a file or directory in source.
+// measureDir adds up the outputs in a directory that would be copied on its own.
+func (v *volume) measureDir(dir string) entry { return v.measure(dir, dir) }
+
+// measure adds up the outputs in top, which is a file or directory in source. It subtracts the entries that it reads
+// from v.budget.
 func (v *volume) measure(source, top string) entry {
 	e := entry{name: top}
 	allowed := min(v.budget, maxSearchedPerTop)

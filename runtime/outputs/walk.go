@@ -55,7 +55,7 @@ func (v *volume) walk(dir string, budget *int, visit func(name string, info fs.F
 
 			name := path.Join(parent, base)
 			if IsIgnored(base) {
-				v.noteIgnored(name)
+				v.rememberIfHiddenWork(name)
 				continue
 			}
 			if IsTooLong(name) {
