@@ -54,7 +54,8 @@ type SaveSpec struct {
 	Source ImageSource
 	// Name is the new image's name, which is scoped to a member.
 	Name string
-	// Needed lists the digests of images that are still needed, like the needed argument of Import.
+	// Needed lists the digests of the images that the caller still has a use for. It only affects the owner's storage
+	// limit: an image that has been replaced by a newer version counts toward that limit only if it's listed here.
 	Needed []string
 	// Search describes the secrets to look for. The findings are recorded in the image.
 	Search secretscan.Search
