@@ -10,7 +10,6 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/setupcache"
-	"berth/state"
 )
 
 // To pin an image is to resolve its name to a digest. These sources are tried in order, and the first one that knows
@@ -59,6 +58,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		return "", newImageError("%v", err)
 	}
 
+	// The image may be so new that this server hasn't heard of it. If so, Find catches up with the leader and retries.
 	digest, err := api.Find(v, func() string { return findDigest(v, scopes, reference) })
 	if digest != "" || err != nil {
 		return digest, err
@@ -67,7 +67,9 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		return "", resolveUnbuiltSetup(v, scopes[0], image)
 	}
 
-	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {
+	// findDigest also comes up empty if the servers disagree about the name. Report that, because the registry's image
+	// would be yet another one.
+	if digests := storedOnServers(v, reference); len(digests) > 1 {
 		return "", newImageError("image %s is ambiguous: servers have different images with this name (%s). "+
 			"To import the right one: berth image import FILE",
 			image, strings.Join(digests, ", "))
@@ -92,7 +94,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
-		if digests := digestsOnServers(v, reference, true /* pulled */); len(digests) == 1 {
+		if digests := pulledOnServers(v, reference); len(digests) == 1 {
 			return digests[0], nil
 		}
 	}
@@ -123,7 +125,8 @@ func findDigest(v *api.View, scopes []oci.Scope, reference oci.Reference) string
 		}
 	}
 
-	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) == 1 {
+	// An image that another program stored only counts if all the servers that have the name agree on it.
+	if digests := storedOnServers(v, reference); len(digests) == 1 {
 		return digests[0]
 	}
 	return ""
@@ -171,9 +174,18 @@ func isInScope(v *api.View, scopes []oci.Scope, image model.NodeImage) bool {
 	return slices.ContainsFunc(scopes, func(s oci.Scope) bool { return s.Has(image.Reference) })
 }
 
-// digestsOnServers returns the distinct digests that a reference has on the cluster's servers. If pulled is true, it
-// only considers images that were pulled from a registry, and so may be out of date. Otherwise it only considers images
-// that were imported, or stored by another program.
+// storedOnServers returns the distinct digests that a reference has among the servers' images that were imported, or
+// stored by another program.
+func storedOnServers(v *api.View, reference oci.Reference) []string {
+	return digestsOnServers(v, reference, false /* pulled */)
+}
+
+// pulledOnServers returns the distinct digests that a reference has among the images that servers have pulled from a
+// registry. They may be out of date.
+func pulledOnServers(v *api.View, reference oci.Reference) []string {
+	return digestsOnServers(v, reference, true /* pulled */)
+}
+
 func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digests []string) {
 	for n := range v.Nodes() {
 		if n.Role != model.NodeServer {
@@ -211,9 +223,9 @@ func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	return ""
 }
 
-// belongsTo reports whether a run's instance belongs to the scope's owner and has the caller as its parent. That is, a
-// caller inside an instance only matches instances created from inside that instance, and any other caller only matches
-// instances that have no parent.
+// belongsTo reports whether a run's instance belongs to the scope's owner, and was created from the same place as the
+// current request: inside the caller's instance, or outside of any. Code in a container can choose the images of the
+// instances that it creates, and that choice must not decide what a name means for the owner's other instances.
 func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	inst := v.Instance(run.Instance)
 	if inst == nil {
@@ -265,92 +277,12 @@ func suggestImages(v *api.View, scopes []oci.Scope, missing oci.Reference) strin
 	return ". Did you mean " + strings.Join(names[:min(len(names), maxSuggestions)], " or ") + "?"
 }
 
-// PinLike is like Pin, but for an instance that continues the work of an earlier one with the same image name. It
-// returns the earlier digest, unless that image is withdrawn, gone, or not available to this owner.
-func PinLike(ctx context.Context, v *api.View, workspace, owner string, earlier *model.RunSpec) (string, error) {
-	if isAvailable(v, scopesOf(workspace, owner), earlier) {
-		return earlier.ImageDigest, nil
-	}
-	return Pin(ctx, v, workspace, owner, earlier.Image)
-}
-
-// PinAgain pins the image for the caller's copy of a job. The copy keeps the job's digest if that's still usable,
-// except that the name of a saved or imported image resolves to its current version.
-func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, error) {
-	if err := checkSetupKept(v, job); err != nil {
-		return "", err
-	}
-
-	earlier := &job.Spec
-	scopes := scopesOf(job.Workspace, v.Caller.User)
-	if !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
-		// The digest is gone, or the name refers to a saved or imported image.
-		return Pin(ctx, v, job.Workspace, v.Caller.User, earlier.Image)
-	}
-	return earlier.ImageDigest, nil
-}
-
-// isAvailable reports whether a spec's pinned image can be used in the scopes. An image that's on no node counts as
-// available if it could be in a registry.
-func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
-	digest := spec.ImageDigest
-	if digest == "" || v.WithdrawnImage(digest) != nil {
-		return false
-	}
-	if v.IsImportedImage(digest, scopes[0].Workspace, scopes[0].Owner) {
-		return true
-	}
-
-	for n := range v.Nodes() {
-		for _, image := range n.Images {
-			// An image that a newer version has replaced doesn't count. IsImportedImage found no record that keeps it,
-			// so it's about to be deleted.
-			if image.Digest == digest && isInScope(v, scopes, image) && !oci.IsReplaced(image.Reference, digest) {
-				return true
-			}
-		}
-	}
-
-	if isKnownDigest(v, digest) {
-		return false // nodes have it, but only in other scopes or as a replaced image
-	}
-
-	// No node has the image. Assume that a registry does, unless the name refers to a saved or imported image.
-	return findLocal(v, scopes, spec.Image) == ""
-}
-
-// findLocal is like findDigest, but takes a reference that hasn't been parsed yet.
+// findLocal returns the digest that an image name resolves to without a registry, or an empty string if there is none.
+// It's findDigest for a name that hasn't been parsed yet.
 func findLocal(v *api.View, scopes []oci.Scope, image string) string {
 	reference, err := oci.ParseReference(image)
 	if err != nil {
 		return ""
 	}
 	return findDigest(v, scopes, reference)
-}
-
-// CheckKept returns an error if a finished job can't start again because its saved or imported image was replaced and
-// then deleted.
-func CheckKept(v *api.View, inst *model.Instance) error {
-	if err := checkSetupKept(v, inst); err != nil {
-		return err
-	}
-	if job := state.JobOf(v, inst); job.EndedAt.IsZero() {
-		return nil // the job hasn't finished
-	}
-
-	scopes := scopesOf(inst.Workspace, inst.Owner)
-	if findLocal(v, scopes, inst.Spec.Image) == "" {
-		return nil // no saved or imported image has the name now, so nothing has replaced the job's version
-	}
-	if isAvailable(v, scopes, &inst.Spec) {
-		return nil
-	}
-	if v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
-		return nil // the image is unavailable because it was withdrawn, not because it was replaced
-	}
-
-	return model.Errorf(model.CodeConflict,
-		"can't start %s: the version of image %s that it uses was replaced and no longer exists",
-		inst.Name, inst.Spec.Image).
-		Advise("To use the current version: `%s`", inst.UpdateCommand())
 }
