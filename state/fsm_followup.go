@@ -79,8 +79,8 @@ type workLists struct {
 func (t *entryTx) noteWrite(table memdb.AnyTable, oldRow, newRow any) {
 	grown := updateDerived(t.Txn, oldRow, newRow) // has an empty kind unless the row takes more of a quota
 
-	// Usage and ledger rows are exempt from checkSpace. They record the cost when a run or a paid call ends, and a
-	// quota must never prevent that.
+	// List the quotas that this write takes more of, so that checkSpace can reject the entry if it exceeds one. Usage
+	// and ledger rows are exempt: they record costs that were already incurred, and a quota must never prevent that.
 	exempt := table == billing.UsageSums || table == billing.Ledger
 	if grown.kind != "" && !exempt && !slices.Contains(t.grown, grown) {
 		t.grown = append(t.grown, grown)

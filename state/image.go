@@ -3,8 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"iter"
-	"slices"
 	"strings"
 
 	"berth/model"
@@ -170,6 +168,10 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 		t.keepReplacedImage(old)
 	}
 
+	// If a container saved the image, record which task or rank it was, so that the others can't replace the image.
+	// For any other caller, the scope is empty.
+	savedInScope := t.view().NameScope(by.Run, "" /* requested */)
+
 	row := &model.ImageName{
 		Reference:    stored,
 		Digest:       image.Digest,
@@ -181,7 +183,7 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 		Setup:        image.Setup,
 		Blobs:        image.Blobs,
 		SavedBy:      by.Instance,
-		SavedInScope: t.view().NameScope(by.Run, ""),
+		SavedInScope: savedInScope,
 	}
 	imageNames.Put(t, row)
 	t.renewSetupImage(row) // gives a setup image its expiry time
@@ -280,19 +282,12 @@ func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool 
 		return true
 	}
 
-	// Otherwise both versions must come from a registry, so that the earlier one can be pulled again.
+	// Otherwise it has to be pulled again. If the current version was imported, the name doesn't refer to a registry.
 	if v.IsImportedImage(current, inst.Workspace, inst.Owner) {
 		return false
 	}
+
+	// Nor is the earlier version likely to be in a registry if it was imported for somebody else.
 	importedByAnyone := memdb.First(imageNames.Scan(v, "digest", earlier)) != nil
 	return !importedByAnyone
-}
-
-// NodesWithImageRequirements returns the nodes that have an image that requires something of a GPU or its driver.
-func (v View) NodesWithImageRequirements() iter.Seq[*model.Node] {
-	return nodes.Scan(v.txn, "requirements")
-}
-
-func hasImageRequirements(n *model.Node) bool {
-	return slices.ContainsFunc(n.Images, func(image model.NodeImage) bool { return image.Requires != "" })
 }

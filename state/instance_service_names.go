@@ -32,8 +32,8 @@ func hostKey(name string) string  { return "address " + name }
 func pathKey(name string) string  { return "path " + name }
 func modelKey(name string) string { return "model " + name }
 
-// privateKey returns the key for a path or a model that only routes its owner's requests.
-func privateKey(owner, key string) string { return "private " + owner + " " + key }
+// privateKey turns a pathKey or modelKey into the reservation key for a name that only routes its owner's requests.
+func privateKey(owner, sharedKey string) string { return "private " + owner + " " + sharedKey }
 
 // routedNames returns the reservation keys of all names that route requests to inst, which may be nil.
 func routedNames(inst *model.Instance) (keys []string) {

@@ -17,8 +17,9 @@ type ServiceRouter struct {
 	Now       time.Time
 }
 
-// Services returns the services that the caller can reach by a path or a model, the caller's own first. An admin needs
-// the ID of someone's private service, so requests never end up there by accident.
+// Services returns the services that the caller can reach by a path or a model: the caller's own, followed by those
+// shared with the caller. Other people's private services are left out even for an admin, so that no request reaches
+// one by accident. An admin can still call them by ID.
 func (r ServiceRouter) Services() []*model.Instance {
 	var own, shared []*model.Instance
 	for inst := range r.View.Services(r.Workspace) {
@@ -49,18 +50,26 @@ func (r ServiceRouter) ByModel(name string) (*model.Instance, error) {
 	})
 }
 
-// find returns the first of the caller's services for which hasName is true, or nil. key is the name's pathKey or
-// modelKey, under which it's reserved after a service gives it up. find fails if it would send requests that were meant
-// for the caller's own service to a colleague's, or if the name was lost with a removed user.
-func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*model.Instance, error) {
+// find returns the first of r.Services for which hasName is true, or nil. reservationKey is the name's pathKey or
+// modelKey, under which it's reserved for a while after a service gives it up.
+//
+// find fails if the name was lost with a removed user, or if it would send requests that were meant for the caller's
+// own service to a colleague's.
+func (r ServiceRouter) find(reservationKey string, hasName func(*model.Instance) bool) (*model.Instance, error) {
 	services := r.Services()
 	at := slices.IndexFunc(services, hasName)
 	if at < 0 {
-		return nil, r.checkOwnerOfName(key)
+		if r.isReservedForRemovedUser(reservationKey) {
+			// The caller may never have had access to that service, so the error names neither it nor its owner.
+			return nil, model.Errorf(model.CodeNotFound,
+				"this service is no longer shared: its owner was removed from the workspace").
+				Advise("Ask a workspace admin to transfer it to another member. For details: `berth events`")
+		}
+		return nil, nil
 	}
 
 	inst := services[at]
-	if inst.Owner != r.Caller.Principal && r.predatesRelease(key) {
+	if inst.Owner != r.Caller.Principal && r.mayExpectOwnService(reservationKey) {
 		return nil, model.Errorf(model.CodeNotFound,
 			"your own service no longer has this name, and berth won't redirect your requests to %s's", inst.Owner).
 			Advise("To call that service, use a new key (`berth key create --services-only`) or the URL from "+
@@ -69,32 +78,31 @@ func (r ServiceRouter) find(key string, hasName func(*model.Instance) bool) (*mo
 	return inst, nil
 }
 
-// checkOwnerOfName returns an error if a name that leads nowhere was last shared by a user who has been removed. The
-// caller may never have had access to that service, so the error names neither the service nor the user.
-func (r ServiceRouter) checkOwnerOfName(key string) error {
+// isReservedForRemovedUser reports whether a name was last shared by a user who has since been removed.
+func (r ServiceRouter) isReservedForRemovedUser(reservationKey string) bool {
 	for _, reserved := range r.View.Workspace(r.Workspace).ReservedNames {
 		ownerRemoved := strings.HasPrefix(reserved.Owner, model.FormerUserPrefix)
-		if reserved.Key == key && reserved.Until.After(r.Now) && ownerRemoved {
-			return model.Errorf(model.CodeNotFound,
-				"this service is no longer shared: its owner was removed from the workspace").
-				Advise("Ask a workspace admin to transfer it to another member. For details: `berth events`")
+		if reserved.Key == reservationKey && reserved.Until.After(r.Now) && ownerRemoved {
+			return true
 		}
 	}
-	return nil
+	return false
 }
 
-// predatesRelease reports whether the caller's user recently gave up a private service with this name, and the caller
-// may be a client that was set up for that service. A client with a newer API key can't be one.
-func (r ServiceRouter) predatesRelease(key string) bool {
-	key = privateKey(r.Caller.Principal, key)
+// mayExpectOwnService reports whether the caller may be a client that was set up for its user's own private service,
+// which has recently given up the name.
+func (r ServiceRouter) mayExpectOwnService(reservationKey string) bool {
+	ownReservationKey := privateKey(r.Caller.Principal, reservationKey)
 	for _, reserved := range r.View.Workspace(r.Workspace).ReservedNames {
-		if reserved.Key != key || !reserved.Until.After(r.Now) {
+		if reserved.Key != ownReservationKey || !reserved.Until.After(r.Now) {
 			continue
 		}
 
-		releasedAt := reserved.Until.Add(-nameReservationTime)
+		// A client whose API key was created after the service gave up the name can't have been set up for it.
+		givenUpAt := reserved.Until.Add(-nameReservationTime)
 		apiKey := r.View.Key(r.Caller.Key)
-		return apiKey == nil || !apiKey.CreatedAt.After(releasedAt)
+		newClient := apiKey != nil && apiKey.CreatedAt.After(givenUpAt)
+		return !newClient
 	}
 	return false
 }

@@ -89,7 +89,7 @@ func shareClosedTo(in memdb.Reader, user string, inst *model.Instance) string {
 	return ""
 }
 
-// isActiveOn reports whether the job or instance that inst belongs to has an active run on a node.
+// isActiveOn reports whether a node has an active run of inst, or of another part of the same array or gang.
 func isActiveOn(in memdb.Reader, inst *model.Instance, node string) bool {
 	for run := range runs.Scan(in, "node", node) {
 		if run.Phase.IsActive() && (run.Instance == inst.ID || run.JobID() == inst.JobID()) {

@@ -235,3 +235,12 @@ func (v View) Node(id string) *model.Node { return nodes.Get(v.txn, "id", id) }
 
 // Nodes returns all nodes in ID order.
 func (v View) Nodes() iter.Seq[*model.Node] { return nodes.Scan(v.txn, "id") }
+
+// NodesWithImageRequirements returns the nodes that have an image that requires something of a GPU or its driver.
+func (v View) NodesWithImageRequirements() iter.Seq[*model.Node] {
+	return nodes.Scan(v.txn, "requirements")
+}
+
+func hasImageRequirements(n *model.Node) bool {
+	return slices.ContainsFunc(n.Images, func(image model.NodeImage) bool { return image.Requires != "" })
+}

@@ -11,28 +11,28 @@ import (
 	"berth/state/memdb"
 )
 
-// noteTooNewCUDA handles a report that one of a run's programs needs a newer CUDA version (r.NeedsCUDA) than its GPUs
-// support. It returns the updated run and report. The report's message gains a list of the nodes that support that
-// version, which the reporting node can't know.
-func (t runRules) noteTooNewCUDA(run *model.Run, r *model.RunReport) (*model.Run, *model.RunReport) {
-	if r.NeedsCUDA == 0 {
-		return run, r // the report is about something else
+// recordNeededCUDA records the major CUDA version that one of a run's programs needs. It returns the run's current row.
+func (t runRules) recordNeededCUDA(run *model.Run, major int) *model.Run {
+	if run.NeedsCUDA == major {
+		return run
 	}
 
-	if run.NeedsCUDA != r.NeedsCUDA {
-		updated := *run
-		updated.NeedsCUDA = r.NeedsCUDA
-		t.put(&updated)
-		run = runs.Get(t, "id", run.ID)
-	}
+	updated := *run
+	updated.NeedsCUDA = major
+	t.put(&updated)
+	return runs.Get(t, "id", run.ID)
+}
 
+// withCUDAAdvice returns a copy of a report whose message also lists the nodes that support r.NeedsCUDA. The reporting
+// node can't know those.
+func (t runRules) withCUDAAdvice(run *model.Run, r *model.RunReport) *model.RunReport {
 	supportsIt := func(g cudaversion.GPU) bool { return g.NewestMajor() >= r.NeedsCUDA }
 	report := *r
 	if names := nodesWithGPUs(t, run.Workspace, run.Resources, supportsIt); len(names) > 0 {
 		report.Message += fmt.Sprintf(". Or use --on to select a node that supports CUDA %d: %s",
 			r.NeedsCUDA, words.FirstFew(names))
 	}
-	return run, &report
+	return &report
 }
 
 // nodesWithGPUs returns the sorted names of the nodes that a workspace may use, and that have enough GPUs of the

@@ -20,13 +20,22 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		return
 	}
 
-	// Whatever the phase, follow up on a stop for overuse, charge for the run time and count the node's own restarts.
-	// livedMS is how long the run has lasted, and unused is the time that went to startup or to broken or idle GPUs.
+	// If the node has stopped the run for overuse, stop its instance too.
 	run = t.followOveruseStop(run, r)
+
+	// Charge for the run time. livedMS is how long the run has lasted, and unused is the time that went to startup or
+	// to broken or idle GPUs.
 	livedMS, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, livedMS, unused)
+
+	// Count the restarts that the node has made on its own.
 	run = t.noteLocalRestarts(run, r.LocalRestarts)
-	run, r = t.noteTooNewCUDA(run, r)
+
+	// If a program needs a newer CUDA version than its GPUs support, record that, and tell the user where it would run.
+	if r.NeedsCUDA != 0 {
+		run = t.recordNeededCUDA(run, r.NeedsCUDA)
+		r = t.withCUDAAdvice(run, r)
+	}
 
 	// A run whose inputs (the results of other jobs) are outdated or unavailable goes back to the queue.
 	if requeued := t.requeueForInputs(run, r); requeued {
@@ -45,8 +54,9 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		return
 	}
 
+	t.setInstanceAccess(run, r)
+
 	updated := *run
-	t.publishAccess(&updated, r)
 	t.setPhase(&updated, r.Phase, r.Reason, r.Message)
 }
 
@@ -59,14 +69,16 @@ func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late 
 		return
 	}
 
-	updated := *run
+	// An instance gets its first address when its run starts running, and loses it when it no longer counts as running.
+	// So only replace an address here, and don't give one back to an instance that has lost it.
 	inst := instanceOfLatest(t, run)
-	addressChanged := inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access)
-	if addressChanged && !late {
-		t.publishAccess(&updated, r)
+	hasAddress := inst != nil && len(inst.Access) > 0
+	if hasAddress && !late && !reflect.DeepEqual(inst.Access, r.Access) {
+		t.setInstanceAccess(run, r)
 	}
 
 	if run.Reason != r.Reason || run.Message != r.Message {
+		updated := *run
 		updated.Reason = r.Reason
 		updated.Message = r.Message
 		t.put(&updated)
@@ -124,8 +136,8 @@ func (t runRules) addPressureEvent(before, after *model.Run) {
 	}
 }
 
-// publishAccess records on the instance how users can reach its running container.
-func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
+// setInstanceAccess records on a run's instance how users can reach the running container.
+func (t runRules) setInstanceAccess(run *model.Run, r *model.RunReport) {
 	inst := instanceOfLatest(t, run)
 	if inst == nil || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
 		return
@@ -154,10 +166,12 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 		return model.ReasonGPUMemoryTaken, blame
 	}
 
-	// Mention it if the container was low on a resource before it exited. The shortage may be over by the time of the
-	// exit, for example if the process deleted its files.
-	alreadyMentioned := run.Reason == model.ReasonCUDATooNew && r.NeedsCUDA != 0
-	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited && !alreadyMentioned {
+	// A CUDA version that's too new counts as resource pressure, but the report's own message may already describe it.
+	reportDescribesPressure := run.Reason == model.ReasonCUDATooNew && r.NeedsCUDA != 0
+
+	// Mention any other pressure that the container was under before it exited. A shortage may be over by the time of
+	// the exit, for example if the process deleted its files.
+	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited && !reportDescribesPressure {
 		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}
 	return r.Reason, explainFailure(run, r.Message, t.at)
