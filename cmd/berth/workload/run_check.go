@@ -11,6 +11,9 @@ import (
 
 // This file holds the checks that berth run makes before it submits a job. None of them changes the request. A task is
 // a named command in berth.yaml, and the blame methods add the responsible line of that file to an error.
+//
+// r.request is the complete request. It combines r.typed, which has the flags from the command line, with r.fromFile,
+// which has the settings that apply from r.file, the parsed berth.yaml.
 
 // checkJob returns an error if the job can't work, and warns about likely mistakes. t is nil if the job isn't a task.
 func (r *runFlags) checkJob(ctx context.Context, a *cli.App, cl *client.Client, t *task, command []string) error {
@@ -68,12 +71,12 @@ func (r *runFlags) checkTemplate(ctx context.Context, cl *client.Client, command
 		return nil
 	}
 
-	t, err := cl.Templates.Get(ctx, r.request.Template.Name)
+	template, err := cl.Templates.Get(ctx, r.request.Template.Name)
 	if err != nil {
 		return err
 	}
-	if t.Kind != model.KindJob {
-		return cli.Usagef("template %s is for instances, not jobs", t.Name).
+	if template.Kind != model.KindJob {
+		return cli.Usagef("template %s is for instances, not jobs", template.Name).
 			Advise("Add a command after --, or use `berth up`")
 	}
 	return nil
