@@ -10,7 +10,12 @@ const withPrefix = (prefix: string, entry: Entry) => ({ ...entry, path: prefix +
 
 const withTrailingSlash = (path: string) => `${path.replace(/\/$/, "")}/`;
 
+const absolutePath = (names: string[]) => `/${names.join("/")}`;
+
 const isRepositoryRoot = (entries: FileEntry[]) => entries.some(({ name }) => name === ".git");
+
+/** A directory in the instance, with its absolute path and its contents. */
+type Directory = { path: string; listing: FileEntry[] };
 
 /**
  * Returns a function that removes the ignored entries from a list. The entries' paths are relative to path, which is a
@@ -20,48 +25,51 @@ const isRepositoryRoot = (entries: FileEntry[]) => entries.some(({ name }) => na
  */
 export async function readIgnoreRules(id: string, path: string, listing: FileEntry[]) {
   const names = path.split("/").filter(Boolean);
-  const pathAt = (depth: number) => `/${names.slice(0, depth).join("/")}`;
-  const directory = pathAt(names.length);
+  const directory = absolutePath(names);
 
-  // parents[depth] lists the ancestor at that depth, starting with "/".
-  let parents: FileEntry[][] = [];
-  if (!isRepositoryRoot(listing)) {
-    parents = await Promise.all(names.map((_, depth) => listIfReadable(id, pathAt(depth))));
-  }
+  const parents = isRepositoryRoot(listing) ? [] : await listParentsInRepository(id, names);
+  const filesByParent = await Promise.all(parents.map((parent) => readIgnoreFiles(id, parent)));
+  const parentFiles = filesByParent.flat();
+  const ownFiles = await readIgnoreFiles(id, { path: directory, listing });
 
-  // Downloads the ignore files at one depth, and gives them absolute paths. One level below the last parent is the
-  // directory itself, whose contents are in listing.
-  const readRules = async (depth: number) => {
-    const entries = parents[depth] ?? listing;
-    const rules = await readNamed(id, pathAt(depth), entries, ignoreFiles);
-    if (!isRepositoryRoot(entries)) return rules;
-
-    const infoDirectory = `${withTrailingSlash(pathAt(depth))}.git/info`;
-    const exclude = await readNamed(id, infoDirectory, await listIfReadable(id, infoDirectory), ["exclude"]);
-    return [...rules, ...exclude];
-  };
-
-  // Outside a repository, the parents' ignore files don't apply.
-  const rootDepth = parents.findLastIndex(isRepositoryRoot);
-  const hasRepositoryAbove = rootDepth >= 0;
-  let parentRules: Entry[] = [];
-  if (hasRepositoryAbove) {
-    const reads = parents.slice(rootDepth).map((_, index) => readRules(rootDepth + index));
-    parentRules = (await Promise.all(reads)).flat();
-  }
-  const ownRules = await readRules(names.length);
-
-  // If the parents' rules exclude the directory itself, skip those rules. Otherwise nothing would be left to upload.
-  const keptByParents = await withoutIgnored([...parentRules, { path: directory }]);
-  const isDirectoryIgnored = !keptByParents.some(({ path }) => path === directory);
-  const rules = isDirectoryIgnored ? ownRules : [...parentRules, ...ownRules];
+  // If the parents' ignore files exclude the directory itself, skip them. Otherwise nothing would be left to upload.
+  const directoryEntry = { path: directory };
+  const keptByParents = await findKept(parentFiles, [directoryEntry]);
+  const files = keptByParents.has(directoryEntry) ? [...parentFiles, ...ownFiles] : ownFiles;
 
   return async (entries: Entry[]) => {
-    // withoutIgnored finds the ignore files among its input, so pass them along with the entries.
     const absolute = entries.map((entry) => withPrefix(withTrailingSlash(directory), entry));
-    const kept = new Set(await withoutIgnored([...rules, ...absolute]));
+    const kept = await findKept(files, absolute);
     return entries.filter((_, index) => kept.has(absolute[index]));
   };
+}
+
+/** Returns a set that has each of the entries unless the given ignore files exclude it. All paths are absolute. */
+async function findKept(files: Entry[], entries: Entry[]) {
+  // withoutIgnored looks for the ignore files among its input, so pass them along with the entries.
+  return new Set(await withoutIgnored([...files, ...entries]));
+}
+
+/**
+ * Lists the parents of the directory whose path consists of names, from the root of its Git repository down. Outside a
+ * repository it returns none, because their ignore files don't apply.
+ */
+async function listParentsInRepository(id: string, names: string[]): Promise<Directory[]> {
+  const paths = names.map((_, depth) => absolutePath(names.slice(0, depth)));
+  const parents = await Promise.all(paths.map(async (path) => ({ path, listing: await listIfReadable(id, path) })));
+
+  const root = parents.findLastIndex(({ listing }) => isRepositoryRoot(listing));
+  return root < 0 ? [] : parents.slice(root);
+}
+
+/** Downloads a directory's ignore files. At the root of a repository, those include .git/info/exclude. */
+async function readIgnoreFiles(id: string, { path, listing }: Directory) {
+  const files = await readNamed(id, path, listing, ignoreFiles);
+  if (!isRepositoryRoot(listing)) return files;
+
+  const infoDirectory = `${withTrailingSlash(path)}.git/info`;
+  const exclude = await readNamed(id, infoDirectory, await listIfReadable(id, infoDirectory), ["exclude"]);
+  return [...files, ...exclude];
 }
 
 /** Downloads those of a directory's entries that have one of the given names, and gives them absolute paths. */
