@@ -148,10 +148,17 @@ func fromUnknownClients(check, purpose string, port int, standIn netip.Addr) ope
 	return o
 }
 
+// A finding says what one ruleset does with an opening's traffic. It's empty if the ruleset allows all of it.
+type finding struct {
+	untested   string   // why the ruleset couldn't be tested
+	restricted string   // says that the traffic is only allowed from some addresses
+	blocked    string   // says that the traffic is blocked
+	commands   []string // the commands that would allow the blocked traffic
+}
+
 // test tries the traffic against each ruleset, and returns the result with the commands that would allow it.
 func (o opening) test(ctx context.Context, rulesets []hostfirewall.Ruleset) model.Check {
-	check := model.Check{Name: o.check, Status: model.CheckOK, Message: "this node's firewall allows " + o.subject}
-	var problems, commands []string
+	var findings []finding
 	for _, r := range rulesets {
 		if o.automatic && r.IsDefaultIptables {
 			continue
@@ -159,28 +166,51 @@ func (o opening) test(ctx context.Context, rulesets []hostfirewall.Ruleset) mode
 		if r.IsDefaultIptables {
 			r.Amend = o.ownRules
 		}
+		findings = append(findings, o.testRuleset(ctx, r))
+	}
+	return o.summarize(findings)
+}
 
-		blocked, err := findBlocked(ctx, r, o.flows)
-		if err != nil {
+// testRuleset tries the traffic against one ruleset.
+func (o opening) testRuleset(ctx context.Context, r hostfirewall.Ruleset) finding {
+	blocked, err := findBlocked(ctx, r, o.flows)
+	if err != nil {
+		return finding{untested: fmt.Sprintf("can't check whether %s allows %s: %v", r.Name, o.subject, err)}
+	}
+	if len(blocked) == 0 {
+		return finding{}
+	}
+
+	if allowed := o.findAllowed(ctx, r); allowed != "" {
+		message := fmt.Sprintf("%s allows %s only from some addresses, such as %s", r.Name, o.subject, allowed)
+		return finding{restricted: message}
+	}
+
+	f := finding{blocked: o.describeBlock(r, blocked)}
+	for _, flow := range blocked {
+		f.commands = append(f.commands, r.Commands(ctx, flow)...)
+	}
+	return f
+}
+
+// summarize combines the findings for all rulesets into one check.
+func (o opening) summarize(findings []finding) model.Check {
+	check := model.Check{Name: o.check, Status: model.CheckOK, Message: "this node's firewall allows " + o.subject}
+	var problems, commands []string
+	for _, f := range findings {
+		switch {
+		case f.untested != "":
 			check.Status = model.CheckWarn
-			check.Message = fmt.Sprintf("can't check whether %s allows %s: %v", r.Name, o.subject, err)
-			continue
-		}
-		if len(blocked) == 0 {
-			continue
-		}
-
-		if allowed := o.findAllowed(ctx, r); allowed != "" {
-			check.Message = fmt.Sprintf("%s allows %s only from some addresses, such as %s", r.Name, o.subject, allowed)
-			continue
+			check.Message = f.untested
+		case f.restricted != "":
+			check.Message = f.restricted
+		case f.blocked != "":
+			problems = append(problems, f.blocked)
 		}
 
-		problems = append(problems, o.describeBlock(r, blocked))
-		for _, flow := range blocked {
-			for _, command := range r.Commands(ctx, flow) {
-				if !slices.Contains(commands, command) {
-					commands = append(commands, command)
-				}
+		for _, command := range f.commands {
+			if !slices.Contains(commands, command) {
+				commands = append(commands, command)
 			}
 		}
 	}
