@@ -202,7 +202,7 @@ func (o opening) summarize(findings []finding) model.Check {
 		case f.untested != "":
 			check.Status = model.CheckWarn
 			check.Message = f.untested
-		case f.restricted != "":
+		case f.restricted != "" && check.Status == model.CheckOK: // a warning has to keep its cause
 			check.Message = f.restricted
 		case f.blocked != "":
 			problems = append(problems, f.blocked)
