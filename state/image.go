@@ -150,11 +150,8 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 	if err := t.view().CheckNotWithdrawn(name, image.Digest); err != nil {
 		return err
 	}
-	if setup := image.Setup; setup != nil {
-		hasLongKey := len(setup.Key) > model.MaxName || len(setup.Step) > model.MaxName
-		if hasLongKey || setup.Observation.Size() > setupcache.MaxObservationSize {
-			return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
-		}
+	if err := checkSetupSize(image.Setup); err != nil {
+		return err
 	}
 
 	newClusterName := old == nil && scope == (oci.Scope{})
@@ -194,6 +191,22 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 	}
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil
+}
+
+// checkSetupSize returns an error if a setup image's record, which may be nil, is too large to store.
+func checkSetupSize(setup *model.SetupImage) error {
+	switch {
+	case setup == nil:
+		return nil
+	case len(setup.Key) > model.MaxName:
+		return model.InvalidField("key", "setup key is too long (max %d bytes)", model.MaxName)
+	case len(setup.Step) > model.MaxName:
+		return model.InvalidField("step", "setup step is too long (max %d bytes)", model.MaxName)
+	case setup.Observation.Size() > setupcache.MaxObservationSize:
+		return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
+	default:
+		return nil
+	}
 }
 
 // ImageName looks up an image by the name that nodes store it under. It returns nil if no image has that name.

@@ -62,6 +62,22 @@ func TestSetupImagesExpire(t *testing.T) {
 	after(1, true)
 }
 
+func TestOversizedSetupImage(t *testing.T) {
+	newTx := scratch(t)
+	long := strings.Repeat("a", model.MaxName+1)
+
+	for want, setup := range map[string]*model.SetupImage{
+		"setup key is too long":  {Key: long},
+		"setup step is too long": {Step: long},
+	} {
+		image := NamedImage{Reference: "demo", Digest: fmt.Sprintf("sha256:%064d", 1), Setup: setup}
+		err := newTx().setImageName(oci.Scope{Workspace: "w0", Owner: "anna"}, image)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
 func TestRemovePublishedImage(t *testing.T) {
 	tier.Invariant(t)
 	const name = "bob.berth/env:latest"
