@@ -87,14 +87,6 @@ func (c *Client) add(registry Config) error {
 	}
 	c.mirrors[name] = addresses
 
-	var roots *x509.CertPool
-	if registry.CAFile != "" {
-		roots, err = readRoots(registry.CAFile)
-		if err != nil {
-			return err
-		}
-	}
-
 	servers := append(slices.Clone(addresses), registryAddress(name, registry.PlainHTTP))
 	for _, a := range servers {
 		key := a.hostPort()
@@ -102,28 +94,35 @@ func (c *Client) add(registry Config) error {
 		if a.scheme == "http" {
 			c.plainHTTP[key] = true
 		}
-		if roots != nil {
-			c.roots[key] = roots
+		if registry.CAFile != "" {
+			if err := c.trust(key, registry.CAFile); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-// readRoots returns the system's certificate authorities plus those in a PEM file.
-func readRoots(file string) (*x509.CertPool, error) {
+// trust adds the certificate authorities in a PEM file to those of the server at hostPort, which start out as the
+// system's. A mirror that several registries share ends up with the authorities of all of them.
+func (c *Client) trust(hostPort, file string) error {
 	content, err := os.ReadFile(file) // #nosec G304 -- the operator names it
 	if err != nil {
-		return nil, fmt.Errorf("read ca_file: %w", err)
+		return fmt.Errorf("read ca_file: %w", err)
 	}
 
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		return nil, fmt.Errorf("load system CA certificates: %w", err)
+	if c.roots[hostPort] == nil {
+		system, err := x509.SystemCertPool()
+		if err != nil {
+			return fmt.Errorf("load system CA certificates: %w", err)
+		}
+		c.roots[hostPort] = system
 	}
-	if !roots.AppendCertsFromPEM(content) {
-		return nil, fmt.Errorf("no PEM certificates found in ca_file %s", file)
+
+	if !c.roots[hostPort].AppendCertsFromPEM(content) {
+		return fmt.Errorf("no PEM certificates found in ca_file %s", file)
 	}
-	return roots, nil
+	return nil
 }
 
 // addresses returns the addresses of a registry's mirrors, followed by the registry's own.

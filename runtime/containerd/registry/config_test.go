@@ -1,12 +1,18 @@
 package registry
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/runtime"
 )
@@ -99,4 +105,68 @@ func TestURLsOfMirrors(t *testing.T) {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
 	}
+}
+
+// TestSharedMirrorTrustsBothCAs checks that a mirror gets the CA files of all its registries, and that those don't get
+// each other's.
+func TestSharedMirrorTrustsBothCAs(t *testing.T) {
+	first, firstFile := writeCA(t, "first")
+	second, secondFile := writeCA(t, "second")
+	mirrors := []string{"https://mirror.lab"}
+	c, err := New([]Config{
+		{Host: "first.lab", Mirrors: mirrors, CAFile: firstFile},
+		{Host: "second.lab", Mirrors: mirrors, CAFile: secondFile},
+	}, nil, runtime.DenyList{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, test := range []struct {
+		server string
+		ca     *x509.Certificate
+		want   bool
+	}{
+		{"mirror.lab:443", first, true},
+		{"mirror.lab:443", second, true},
+		{"first.lab:443", first, true},
+		{"first.lab:443", second, false},
+		{"second.lab:443", first, false},
+		{"second.lab:443", second, true},
+	} {
+		_, err := test.ca.Verify(x509.VerifyOptions{Roots: c.roots[test.server], CurrentTime: test.ca.NotBefore})
+		if trusted := err == nil; trusted != test.want {
+			t.Errorf("%s trusts %s: %v, want %v", test.server, test.ca.Subject, trusted, test.want)
+		}
+	}
+}
+
+// writeCA returns a new self-signed certificate, and a PEM file that has it.
+func writeCA(t *testing.T, name string) (*x509.Certificate, string) {
+	t.Helper()
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	template := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
+		NotAfter:              time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := x509.ParseCertificate(der)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	file := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return certificate, file
 }
