@@ -9,8 +9,9 @@ import (
 // it can start from a starting image, which an earlier setup with the same first commands has built. Such a run is
 // called an update.
 //
-// Its progress is counted in steps. The root script is the first step, if there is one. Each top-level command of the
-// user's script is another.
+// A setup has up to two scripts: the root script, which runs first and as the root user, and the user's script. Its
+// progress is counted in steps. The whole root script is one step, and each top-level command of the user's script is
+// another.
 
 // ModeVariable tells an incremental setup job which kind of run it is. Other setups don't have it.
 const ModeVariable = "BERTH_SETUP_MODE"
@@ -44,11 +45,12 @@ func (s StartingImage) SharedSteps() int {
 // checkpointCommand is the shell function that berth-helper provides for Checkpoint.
 const checkpointCommand = "berth_checkpoint "
 
-// Checkpoint returns the shell code that goes before a top-level command, to record that the given number of steps have
-// finished. It doesn't change $? or trigger set -e.
+// Checkpoint returns the shell code that goes between two steps of the user's script, to record that the given number
+// of steps have finished. It doesn't change $? or trigger set -e.
 func Checkpoint(steps int) string { return fmt.Sprintf("%s%d && :; ", checkpointCommand, steps) }
 
-// CountSteps returns the number of steps in a setup's two scripts, either of which may be empty.
+// CountSteps returns the number of steps in a setup's two scripts, either of which may be empty. script is the user's
+// script, and must already have its checkpoints. They separate its steps, so it has one more step than checkpoints.
 func CountSteps(rootScript, script string) int {
 	steps := 0
 	if rootScript != "" {
@@ -60,8 +62,10 @@ func CountSteps(rootScript, script string) int {
 	return steps
 }
 
-// WithoutSetupVariables returns the environment that a setup's image had before the setup added to it. It relies on
-// two facts: a save appends Report.Env to the image's list, and Report.Env starts with ImageVariable.
+// WithoutSetupVariables returns the environment that a setup's image had before the setup added to it.
+//
+// When a setup's container is saved as an image, the setup's variables (Report.Env) are appended to those of the image
+// that it started from. The first one is always ImageVariable, so its last occurrence marks where they begin.
 func WithoutSetupVariables(imageEnv []string) []string {
 	for i := len(imageEnv) - 1; i >= 0; i-- {
 		if strings.HasPrefix(imageEnv[i], ImageVariable+"=") {
