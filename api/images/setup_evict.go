@@ -173,7 +173,7 @@ func (e *eviction) explainFailure(err error) error {
 		return err
 	}
 	failure := model.ErrorOf(err)
-	return &model.Error{Code: failure.Code, Text: failure.Text.Prefix("%s; the save still failed: ", e.describe())}
+	return &model.Error{Code: failure.Code, Text: failure.Prefix("%s; the save still failed: ", e.describe())}
 }
 
 // isCompleteSetup reports whether a setup image comes from a setup that succeeded. A partial image has no key.

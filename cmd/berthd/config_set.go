@@ -105,7 +105,7 @@ func editConfig(path string, settings map[string]any) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(draft)
+	defer os.Remove(draft) //nolint:errcheck // after the rename, there is nothing to remove
 
 	_, movesData := settings["data_dir"]
 	c, err := checkDraft(draft, movesData)
