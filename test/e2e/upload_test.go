@@ -103,6 +103,25 @@ func TestEditLoop(t *testing.T) {
 		"weights", "Skipping downloaded results")
 }
 
+// A service that crashes while it loads has never been ready, but its files are on its volume.
+func TestUpSyncsAfterFailedFirstStart(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna := d.newPerson("anna")
+	anna.write("train/berth.yaml", cloned)
+
+	anna.write("train/serve.sh", "echo version 1; exit 1")
+	first := anna.berth("train", "up", "--trust", "--serve", "8000", "--", "sh", "serve.sh")
+	wantText(t, first.Stderr, "version 1")
+
+	anna.write("train/serve.sh", "echo version 2; exit 1")
+	second := anna.berth("train", "up")
+	wantText(t, second.Stderr, "Synced 1 file to train: serve.sh", "version 2")
+}
+
 // TestSharedCode follows a sweep's code through edits, a berthd restart, and the jobs and copies that come after it.
 func TestSharedCode(t *testing.T) {
 	tier.Full(t, "clients")

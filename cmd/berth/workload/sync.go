@@ -231,7 +231,7 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 	case run != nil && run.Spec.WorkDir == "":
 		return cli.Usagef("%s has no uploaded directory", inst.Name).
 			Advise("To copy files to it: `berth cp DIRECTORY %s:`", inst.Name)
-	case run != nil && run.Spec.Upload != nil && run.Times.Running.IsZero():
+	case run != nil && run.Spec.Upload != nil && !hasUnpackedUpload(run):
 		return model.Errorf(model.CodeConflict, "%s hasn't started yet", inst.Name).
 			Advise("Once it's running: `berth sync %s`", inst.Name)
 	case u.dir == "":
@@ -250,6 +250,12 @@ func (u *uploadFlags) checkSync(ctx context.Context, env local.Env, cl *client.C
 			Advise("If it's the same project: `berth sync %s %s --any-name`", inst.Name, cli.LocalQuote(dir))
 	}
 	return nil
+}
+
+// hasUnpackedUpload reports whether a run got far enough to put the uploaded files on its volume. That happens before
+// its container is created, so it includes a service that crashed without ever becoming ready.
+func hasUnpackedUpload(run *model.Run) bool {
+	return !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil
 }
 
 // sync compares the local files with the versions that inst last received, and sends the differences.

@@ -82,7 +82,7 @@ func findRunInDir(ctx context.Context, cl *client.Client, inst *model.Instance, 
 
 	for i := range slices.Backward(runs) {
 		r := &runs[i]
-		hasRunOnVolume := r.Volume == inst.Volume && !r.Times.Running.IsZero()
+		hasRunOnVolume := r.Volume == inst.Volume && hasUnpackedUpload(r)
 		if hasRunOnVolume && path.Base(r.Spec.WorkDir) == path.Base(dirName) {
 			return r, nil
 		}
