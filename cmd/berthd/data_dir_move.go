@@ -145,7 +145,8 @@ func hasContainers(move *datadir.Move) bool {
 
 // finishMove stops using the previous directory, and copies whatever the new one lacks.
 func finishMove(ctx context.Context, c config.Config, move *datadir.Move, log *slog.Logger) error {
-	if err := releasePrevious(ctx, c, move, log); err != nil {
+	// A disk that was mounted over the previous directory also hides the unused caches that are mounted there.
+	if err := move.Uncovered(func() error { return releasePrevious(ctx, c, move, log) }); err != nil {
 		return err
 	}
 
