@@ -47,7 +47,7 @@ var plantedEdits = []struct{ file, old, new string }{
 		`if planted == "concurrency" { return nil }; for _, limit := range activeLimitsOf(in, w, user) { used :=`},
 	{"run_counts.go", `if from != "" {`, `if from != "" && (planted != "counter" || after.Phase != model.PhaseLost) {`},
 	{"auth_issuers.go", "k != nil {", `k != nil && planted != "forget_issuers" {`},
-	{"user_removal.go", "if !live ||", `if planted == "removed_user_runs" || !live ||`},
+	{"user_removal.go", "|| retired.IsPart() {", `|| retired.IsPart() || planted == "removed_user_runs" {`},
 	{"fsm_snapshot.go", "return schema.WriteSnapshot(w, s.txn, version)", `txn := s.txn
 		if planted == "idempotency" {
 			txn = txn.Fork()
@@ -115,12 +115,15 @@ func runMutant(binary, bug string) ([]byte, error) {
 }
 
 // buildWithBugs builds the tests of this package with plantedEdits.
-func buildWithBugs(t *testing.T) (binary string) {
-	var edits []mutation.Edit
+func buildWithBugs(t *testing.T) (binary string) { return mutation.Build(t, editsOfBugs()) }
+
+func TestPlantedEditsFit(t *testing.T) { mutation.Check(t, editsOfBugs()) }
+
+func editsOfBugs() (edits []mutation.Edit) {
 	for _, e := range plantedEdits {
 		edits = append(edits, mutation.Edit{File: e.file, Old: e.old, New: e.new})
 	}
-	return mutation.Build(t, edits)
+	return edits
 }
 
 func firstOf(text string, most int) string { return text[:min(len(text), most)] }

@@ -22,17 +22,23 @@ var formerFaults = []struct{ name, violation, file, old, new string }{
 		`t.addEventOf("run.ends_soon", n, w.Reason, message)`, `if planted != "no warning" { t.addEventOf("run.ends_soon", n, w.Reason, message) }`},
 	{"endless retries", "too many retries", "state/run_restart.go",
 		"if policy.IsExceededBy(count) {", `if policy.IsExceededBy(count) && planted != "endless retries" {`},
-	{"removed user", "work of a removed person", "state/user_removal.go", "if !live ||", `if planted == "removed user" || !live ||`},
+	{"removed user", "work of a removed person", "state/user_removal.go",
+		"|| retired.IsPart() {", `|| retired.IsPart() || planted == "removed user" {`},
 }
+
+func editsOfFaults() (edits []mutation.Edit) {
+	for _, f := range formerFaults {
+		edits = append(edits, mutation.Edit{File: "../../../" + f.file, Old: f.old, New: f.new})
+	}
+	return edits
+}
+
+func TestPlantedEditsFit(t *testing.T) { mutation.Check(t, editsOfFaults()) }
 
 // TestWeekNoticesFormerFaults puts one fault after another back.
 func TestWeekNoticesFormerFaults(t *testing.T) {
 	tier.Full(t, "year")
-	var edits []mutation.Edit
-	for _, f := range formerFaults {
-		edits = append(edits, mutation.Edit{File: "../../../" + f.file, Old: f.old, New: f.new})
-	}
-	program := mutation.Build(t, edits)
+	program := mutation.Build(t, editsOfFaults())
 	for _, f := range formerFaults {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()

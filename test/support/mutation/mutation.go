@@ -52,6 +52,12 @@ func Build(t *testing.T, edits []Edit) (program string) {
 	return program
 }
 
+// Check fails the test if an edit no longer fits its file. Unlike Build it's fast, so "make test" can run it.
+func Check(t *testing.T, edits []Edit) {
+	t.Helper()
+	apply(t, edits)
+}
+
 // apply returns the contents of the edited files, keyed by path. For each edited package, the result also includes a
 // new file that declares the variable planted. Each package must be named after its directory.
 func apply(t *testing.T, edits []Edit) map[string]string {
@@ -71,9 +77,13 @@ func apply(t *testing.T, edits []Edit) map[string]string {
 		}
 
 		if n := strings.Count(sources[e.File], e.Old); n != 1 {
-			t.Fatalf("%s has the text %q %d times instead of once: change the planted edits", e.File, e.Old, n)
+			t.Errorf("%s has the text %q %d times instead of once: change the planted edits", e.File, e.Old, n)
 		}
 		sources[e.File] = strings.Replace(sources[e.File], e.Old, e.New, 1)
+	}
+
+	if t.Failed() {
+		t.FailNow()
 	}
 	return sources
 }
