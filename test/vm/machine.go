@@ -216,8 +216,11 @@ func (m *machine) shWithInput(ctx context.Context, input io.Reader, script strin
 	stopWatchingContext := context.AfterFunc(ctx, func() { _ = session.Close() })
 	defer stopWatchingContext()
 
+	// On a slow emulator, systemd can take longer to list its unit files than the 25 seconds that systemctl waits.
+	shell := fmt.Sprintf("SYSTEMD_BUS_TIMEOUT=%.0f exec bash --norc -euo pipefail -c ", commandTimeout.Seconds())
+
 	session.Stdin = input
-	out, err := session.CombinedOutput("exec bash --norc -euo pipefail -c " + quote(script))
+	out, err := session.CombinedOutput(shell + quote(script))
 	text := strings.TrimSpace(string(out))
 	if err != nil {
 		return text, fmt.Errorf("%s: %w\n%s", script, errors.Join(err, ctx.Err()), text)
