@@ -18,15 +18,20 @@ type eviction struct {
 	Owner string `cbor:"2,keyasint,omitempty"`
 }
 
-// evictionFor returns the eviction that can make space for b on a target. Only the backup of an instance's volume is
-// important enough to displace the backups of other users.
+// evictionFor returns the eviction that can make space for b on a target.
 func evictionFor(b *model.Backup, target string) eviction {
 	switch {
-	case b.IsCollected, target == bucketBackupTarget:
+	case b.IsCollected:
+		// Collected results don't displace each other.
+		return eviction{}
+	case target == bucketBackupTarget:
+		// Evictions only free up space on nodes.
 		return eviction{}
 	case isSecondary(b):
+		// Data that can be recreated, such as a job's volume, only displaces its owner's collected results.
 		return eviction{Node: target, Owner: b.Owner}
 	default:
+		// An instance's volume displaces everyone's.
 		return eviction{Node: target}
 	}
 }
@@ -46,20 +51,35 @@ func (e eviction) candidates(in memdb.Reader) iter.Seq[*model.Backup] {
 	})
 }
 
-// evictCollected makes space for a backup that didn't fit on its target.
+// evictCollected makes space for a backup that didn't fit on its target. Call it after noteBackupFailure, because it
+// stores the eviction in that failure's record.
 func (t *entryTx) evictCollected(failed *model.Backup) {
 	failure := backupFailures.Get(t, "id", failed.Subject.ID, string(failed.Subject.Kind))
-	e := evictionFor(failed, failed.Target)
-	if failure == nil || e.Node == "" || failure.Latest.Count > maxEvictingFailures {
+	if failure == nil {
+		return // the subject no longer exists
+	}
+	if failure.Latest.Count > maxEvictingFailures {
+		return // earlier evictions haven't helped, so the backup is too large
+	}
+
+	evict := evictionFor(failed, failed.Target)
+	if evict.Node == "" {
 		return
 	}
 
-	updated := *failure
-	updated.Evicts = e // keeps the evicted backups from being made again right away (see isEvicted)
-	for b := range e.candidates(t) {
+	freedSpace := false
+	for b := range evict.candidates(t) {
 		t.deleteBackup(b)
+		freedSpace = true
+	}
 
-		// FullNode would evict the backups of running jobs too. Spare those, unless the next try also fails.
+	// Remember the eviction, so that the deleted backups aren't made again right away (see isEvicted).
+	updated := *failure
+	updated.Evicts = evict
+
+	// While FullNode is set, the node also loses the backups of running jobs. Spare those until a retry has shown that
+	// the freed space isn't enough.
+	if freedSpace {
 		updated.FullNode = ""
 	}
 	backupFailures.Put(t, &updated)

@@ -2,8 +2,6 @@ package state
 
 import (
 	"cmp"
-	"reflect"
-	"slices"
 
 	"berth/model"
 	"berth/state/memdb"
@@ -12,8 +10,8 @@ import (
 // Restoring a snapshot would also bring back its outdated settings, such as a shorter retention period or wider access.
 // This file merges those settings with the ones that were in effect just before the restore.
 //
-// Throughout, t holds the snapshot's rows, and present is the state that's being replaced. old is a row from the
-// snapshot, and current is the same object in present.
+// Throughout, t is the transaction that has just loaded the snapshot's rows, and present is the whole state that's being
+// replaced. old is a row from the snapshot, and current is the same object in present.
 
 // keepSafeSettings picks the safer value wherever the snapshot and the current state differ: the later time for a stop
 // or deletion, and the narrower access. A stop, deletion or leak caused by an outdated setting couldn't be undone.
@@ -137,102 +135,8 @@ func (t restorer) keepNewerSecrets(present View) {
 	}
 }
 
-// mergeInstance keeps an instance's narrower access, longer time limits and later deletion times.
-func (t restorer) mergeInstance(present View, old *model.Instance) {
-	current := present.Instance(old.JobID())
-	if current == nil {
-		// The instance was deleted after the snapshot, so its last settings are unknown. To be safe, only its owner
-		// gets access to its web app and results.
-		current = new(*old)
-		current.Spec.WebAccess = model.WebOwner
-		current.WebUsers = nil
-		current.ResultsAccess = model.ResultsOwner
-	}
-
-	// Access: firstAmong picks the narrower setting, and a web user must be listed in both states.
-	merged := *old
-	merged.Spec.WebAccess = firstAmong(merged.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
-	merged.ResultsAccess = firstAmong(merged.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
-	resultsShared := merged.ResultsAccess == model.ResultsMembers
-	merged.SharesCollected = resultsShared && merged.SharesCollected && current.SharesCollected
-	merged.WebUsers = slices.DeleteFunc(slices.Clone(merged.WebUsers), func(user string) bool {
-		return !slices.Contains(current.WebUsers, user)
-	})
-
-	// A priority above 0 was approved for the snapshot's time limits, which may be about to get longer. So lower it to
-	// the current priority, but not below 0.
-	merged.Priority = min(merged.Priority, max(0, current.Priority))
-
-	// Time limits: the longer one wins.
-	merged.Spec.MaxDuration = longerLimit(merged.Spec.MaxDuration, current.Spec.MaxDuration)
-	merged.Spec.StopGrace = max(merged.Spec.StopGrace, current.Spec.StopGrace)
-	merged.Spec.IdleTimeout = longerLimit(merged.Spec.IdleTimeout, current.Spec.IdleTimeout)
-
-	// Use whichever storage policy keeps the volume longer, since a purge can't be undone.
-	// PurgeTime returns the zero time for both "never" and "at once", so "at once" has to be checked separately.
-	oldPurgeAt, _ := model.PurgeTime(storagePolicy(old), t.at)
-	oldPurgesAtOnce := old.StoragePolicy == "delete"
-	currentPurgeAt, currentPurgesAtOnce := model.PurgeTime(storagePolicy(current), t.at)
-	currentKeepsLonger := !currentPurgesAtOnce && (oldPurgesAtOnce || isLaterEnd(currentPurgeAt, oldPurgeAt))
-	if currentKeepsLonger {
-		merged.StoragePolicy = current.StoragePolicy
-	}
-
-	// Keep the instance if either state does. This doesn't apply to the parts of a larger job, such as array tasks.
-	if !merged.IsPart() {
-		merged.Keep = merged.Keep || current.Keep
-		merged.KeptUntil = latestOf(merged.KeptUntil, current.KeptUntil)
-	}
-
-	if isLaterEnd(current.ToBeDeletedAt, merged.ToBeDeletedAt) {
-		merged.ToBeDeletedAt = current.ToBeDeletedAt
-	}
-
-	// ChangedFields covers only the fields that users set directly.
-	othersChanged := !merged.KeptUntil.Equal(old.KeptUntil) || merged.SharesCollected != old.SharesCollected
-	if len(old.ChangedFields(&merged)) > 0 || othersChanged {
-		t.instances.put(&merged)
-		t.volumes.followInstance(&merged)
-	}
-
-	run := t.latestRun(&merged)
-	if run != nil && !run.Phase.IsTerminal() && !merged.IsGang() {
-		currentRun := cmp.Or(present.Run(run.ID), run)
-		t.mergeRun(&merged, run, currentRun)
-	}
-}
-
-// mergeRun applies an instance's merged settings to its pending or active run.
-func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
-	merged := old.WithSettingsOf(inst)
-	merged.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
-	if old.Phase.IsActive() {
-		// A change to the instance's limits may apply only from its next run, so compare the limits of the runs.
-		merged.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
-		merged.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
-	}
-
-	merged.FollowWorkspace(t.workspace(inst.Workspace))
-
-	// The snapshot's idle warning is out of date. Replace it with the current one, if there is one.
-	if old.Warnings.Of(model.ReasonIdle) != nil {
-		merged.Warnings = merged.Warnings.Without(model.ReasonIdle)
-		if w := current.Warnings.Of(model.ReasonIdle); w != nil {
-			merged.Warnings = merged.Warnings.With(*w)
-		}
-	}
-
-	if reflect.DeepEqual(merged, old) {
-		return
-	}
-	if old.Phase.IsActive() {
-		t.runs.changeActive(old, merged)
-	} else {
-		t.runs.put(merged)
-	}
-}
-
-// firstAmong returns whichever of a and b comes first in order, or a if order contains neither.
+// firstAmong returns whichever of a and b comes first in order, or a if order contains neither. Callers list the
+// settings from the narrowest, and leave out the widest.
 func firstAmong[T comparable](a, b T, order ...T) T {
 	for _, x := range order {
 		if x == a || x == b {
