@@ -1,17 +1,13 @@
 package images
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"strings"
 
 	"berth/api"
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/setupcache"
-	"berth/runtime/archive"
 	"berth/state"
 )
 
@@ -28,7 +24,7 @@ import (
 //
 // It's safe to call again after an interruption, because a node that already has the image just returns it.
 func SaveSetup(ctx context.Context, v *api.View, c Container) error {
-	// FinishSetup would refuse too, but only after the eviction and the save.
+	// Check this first, so that no image is evicted or saved for a workspace that can't use the result.
 	job := c.Instance
 	if err := checkNotArchived(v.Workspace(job.Workspace)); err != nil {
 		return err
@@ -39,6 +35,7 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 		return err
 	}
 	if report.StartOver {
+		// The update didn't work on its starting image, so the job runs again on its base image.
 		return ProposeAsLeader(ctx, v, &state.FinishSetup{Job: job.ID, Run: job.Run, StartOver: true})
 	}
 	if err := checkWorthSaving(v, job, report); err != nil {
@@ -51,7 +48,8 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 	}
 	defer release()
 
-	image, notices, err := saveWithEviction(ctx, v, c, report.Env, estimateImageBytes(v, job))
+	expectedBytes := estimateImageBytes(v, job)
+	image, notices, err := saveWithEviction(ctx, v, c, report.Env, expectedBytes)
 	if err != nil {
 		return err
 	}
@@ -60,7 +58,7 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 		return err
 	}
 
-	// The dependents can only be placed once the state knows which node has the image.
+	// The instances that wait for the image can only be placed once the state knows which node has it.
 	if err := awaitImages(ctx, v, c.Node.ID, []model.NodeImage{image}); err != nil {
 		return err
 	}
@@ -100,8 +98,8 @@ func describeSetup(build *model.SetupBuild, report *setupcache.Report, notices [
 		Notice:      strings.Join(notices, "; "),
 	}
 
-	// An update inherits files from its starting image, so it gets a key that only matches setups with the same job
-	// cache.
+	// An update inherits files from its starting image, so its result isn't what a clean run would build. Its key
+	// therefore only matches setups that could have started from the same image.
 	if build.IsUpdate() {
 		image.Key = build.ScopedKey()
 	}
@@ -134,53 +132,4 @@ func HasFailedRun(v *api.View, job *model.Instance) bool {
 func ProposeAsLeader(ctx context.Context, v *api.View, cmd state.Command) error {
 	_, err := v.Service.Cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem, RequestID: api.NewID()})
 	return err
-}
-
-// maxReportBytes limits what a container can make the server hold in memory.
-const maxReportBytes = 1 << 20
-
-// reportBuffer is a writer that fails after maxReportBytes.
-type reportBuffer struct{ data []byte }
-
-func (b *reportBuffer) Write(p []byte) (int, error) {
-	if len(b.data)+len(p) > maxReportBytes {
-		return 0, errors.New("setup report is too large")
-	}
-	b.data = append(b.data, p...)
-	return len(p), nil
-}
-
-// readReport returns the report that a setup left in its container.
-func readReport(ctx context.Context, c Container) (*setupcache.Report, error) {
-	container, err := c.Open(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	var packed reportBuffer
-	if err := c.Agent.CopyFrom(ctx, container, setupcache.ReportPath, &packed); err != nil {
-		return nil, err
-	}
-
-	report, err := unpackReport(packed.data)
-	if err != nil {
-		return nil, model.Errorf(model.CodeConflict, "can't read the report of %s: %v", c.Instance.Name, err)
-	}
-	return report, nil
-}
-
-// unpackReport parses an archive whose only file is a report.
-func unpackReport(packed []byte) (*setupcache.Report, error) {
-	file, err := archive.OpenSingle(bytes.NewReader(packed))
-	if err != nil {
-		return nil, err
-	}
-
-	var text reportBuffer
-	if _, err := file.WriteTo(&text); err != nil {
-		return nil, err
-	}
-
-	var report setupcache.Report
-	return &report, json.Unmarshal(text.data, &report)
 }
