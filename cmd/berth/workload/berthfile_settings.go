@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/internal/spelling"
-	"berth/model"
 )
 
 // The settings in berth.yaml are named after command-line flags, and are parsed by those flags. They can appear at the
@@ -67,7 +65,7 @@ func (at level) allowsFlag(name string) bool {
 	}
 }
 
-// apply stores t's settings in r. Despite its type, t can also be the top level or the setup, as t.level says.
+// apply parses the settings of a task, the setup or the top level, and stores them in r.
 func (f *berthFile) apply(t *task, r *requestFlags) error {
 	flags := t.level.flags(r)
 	for _, s := range t.settings {
@@ -193,118 +191,4 @@ func absolutePath(dir, path string) string {
 		return path
 	}
 	return filepath.Join(dir, path)
-}
-
-// fileSettings is what berth.yaml sets for one instance or job.
-type fileSettings struct {
-	requestFlags
-
-	// command is the task's command. It's nil if the command came from the command line, or if there is none.
-	command []string
-	// settings holds the top-level settings, followed by the task's.
-	settings []input.Setting
-}
-
-// useFile fills in n.fromFile from the file's top-level settings and those of t, which may be nil. Below, from holds
-// what the file says, while n's own fields hold what the command line says.
-func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err error) {
-	from := &n.fromFile.requestFlags
-	dir := n.file.folder
-	n.fromFile.settings = n.file.shared.settings
-	if err := n.file.apply(&n.file.shared, from); err != nil {
-		return err
-	}
-
-	if kind == model.KindJob {
-		from.dropInstanceOnlySettings()
-	}
-
-	if t != nil {
-		var own requestFlags
-		if err := n.file.apply(t, &own); err != nil {
-			return err
-		}
-		from.override(&own)
-		n.fromFile.command = t.command
-		n.fromFile.settings = slices.Concat(n.fromFile.settings, t.settings)
-	}
-
-	// The file's commands need the project's code, so upload it by default.
-	if n.file.setup != nil || len(n.file.tasks) > 0 || n.file.shared.command != nil {
-		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
-	}
-
-	// Drop the file's variables that the command line overrides. Otherwise, any that have no value would still be
-	// looked up in the local environment.
-	from.variables = withoutNames(from.variables, n.variables)
-	from.env.variables = withoutNames(from.env.variables, n.env.variables)
-
-	// complete reads the env files, which must be inside the directory of berth.yaml.
-	from.env.confinedTo = dir
-	if err := from.complete(a); err != nil {
-		// complete can fail because of a zero lifetime, an env file or a variable. blame prefixes the error with the
-		// locations of the named settings.
-		if from.lifetime != nil && *from.lifetime == 0 {
-			return n.blame(err, "lifetime")
-		}
-		return n.blame(err, "env-file", "var")
-	}
-
-	// The file's upload applies unless the command line has one, and must be inside the file's directory too.
-	if n.upload.dir == "" {
-		n.upload.dir = from.upload.dir
-		n.upload.confinedTo = dir
-	}
-
-	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
-	if err != nil {
-		return n.blame(err, "follow-links")
-	}
-	return nil
-}
-
-// dropInstanceOnlySettings clears the top-level settings that are meant for an instance, so that a job doesn't inherit
-// them. In particular, a notebook's lifetime must not delete a long-running job.
-func (r *requestFlags) dropInstanceOnlySettings() {
-	r.lifetime = nil
-	if r.request.Serve != nil {
-		r.request.Serve = nil
-		r.request.Models = nil
-		r.request.HealthPath = ""
-		r.request.IdleTimeout = nil
-	}
-}
-
-// override applies a task's own settings on top of the file's shared settings.
-func (r *requestFlags) override(own *requestFlags) {
-	// A task without GPUs doesn't inherit settings that need them.
-	if gpus := own.request.Resources.GPUCount; gpus != nil && *gpus == 0 {
-		r.request.IdleTimeout = nil
-		r.request.Resources.GPUFraction = nil
-	}
-
-	model.Overlay(&r.request, &own.request)
-	r.variables = append(withoutNames(r.variables, own.variables), own.variables...)
-	r.env.variables = overrideEnv(r.env.variables, own.env.variables)
-	r.env.required = append(r.env.required, own.env.required...)
-	r.access = append(r.access, own.access...)
-	r.env.files = append(r.env.files, own.env.files...)
-	r.lifetime = cmp.Or(own.lifetime, r.lifetime)
-	r.array = own.array
-	r.upload.dir = cmp.Or(own.upload.dir, r.upload.dir)
-	r.upload.followed = append(r.upload.followed, own.upload.followed...)
-}
-
-// withoutNames removes from texts the variables that are also set in others. Each element is NAME=VALUE or NAME. It
-// modifies texts in place.
-func withoutNames(texts, others []string) []string {
-	return slices.DeleteFunc(texts, func(text string) bool {
-		return slices.ContainsFunc(others, func(other string) bool { return variableName(other) == variableName(text) })
-	})
-}
-
-// variableName returns the name in NAME=VALUE or NAME.
-func variableName(text string) string {
-	name, _, _ := strings.Cut(text, "=")
-	return name
 }
