@@ -68,7 +68,7 @@ func (e *checker) checkGuard(ctx context.Context) {
 	case g.Error != "":
 		e.warn("guard", guardLogFix, "berth-guard (pid %d) failed to stop a run on time: %s", g.Pid, g.Error)
 	case len(g.MissingProtection) > 0:
-		e.warn("guard", "run it with the packaged berth-guard.service unit",
+		e.warn("guard", "start berthd with systemctl, which runs the guard as berth-guard.service",
 			"berth-guard (pid %d) isn't fully hardened: %s", g.Pid, strings.Join(g.MissingProtection, "; "))
 	default:
 		e.ok("guard", "berth-guard (pid %d) is running and hardened", g.Pid)
