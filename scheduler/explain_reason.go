@@ -64,7 +64,7 @@ const (
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)
 )
 
-// Final reports whether no node in the cluster could ever run the request, so that the run fails instead of waiting.
+// Final reports whether none of the cluster's present nodes could run the request, even if it were idle.
 func (r *Reason) Final() bool { return model.Code(r.Code).IsImpossible() }
 
 // shortText returns the summary, or the message if there is no summary.

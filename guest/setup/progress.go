@@ -9,24 +9,31 @@ import (
 	"berth/model/setupcache"
 )
 
-// An incremental setup's progress is counted in steps. The root script is the first step, if there is one, and each
-// top-level command of the other script is another. Between those commands, the client inserts calls to the shell
-// function berth_checkpoint, which creates a file in stepsDir.
+// If an incremental setup fails, the next try can start from the image of the steps that succeeded. This file finds out
+// how many did.
+//
+// A setup has up to two scripts. The root script, which runs first and as root, is one step. Each top-level command of
+// the user's script is another. A finished step leaves a marker: an empty file in build.stepsDir that's named after the
+// step's number, starting at 1. The user's script writes its markers with the shell function berth_checkpoint, which
+// the client inserts between the commands.
 
-// progress records how far a setup's scripts got, and when. Comparing its times with a file's change time tells whether
-// the scripts wrote the file, and whether it was the failed step that wrote it.
+// progress records how far a setup's scripts got, and when.
 type progress struct {
-	started   time.Time
+	// started is when the scripts started. A file that changed later was written by them.
+	started time.Time
+
+	// succeeded is true if the scripts exited with status 0.
 	succeeded bool
 
 	// finished is how many steps succeeded.
 	finished int
 
-	// failedStepStarted is only set if the scripts failed.
+	// failedStepStarted is when the step that failed started, or zero if none failed. A file that changed later is a
+	// leftover of that step.
 	failedStepStarted time.Time
 }
 
-// createStepsDir creates the directory in which each finished step leaves a file that's named after its number.
+// createStepsDir creates an empty directory for the markers.
 func (b *build) createStepsDir() error {
 	if err := os.RemoveAll(b.stepsDir); err != nil {
 		return err
@@ -34,9 +41,12 @@ func (b *build) createStepsDir() error {
 	if err := os.Mkdir(b.stepsDir, 0o700); err != nil {
 		return err
 	}
-	return os.Chmod(b.stepsDir, 0o733) // #nosec G302 -- for the image's user; unlike Mkdir, Chmod ignores the umask
+
+	// The user's script may not run as root. Unlike Mkdir, Chmod ignores the umask.
+	return os.Chmod(b.stepsDir, 0o733) // #nosec G302 -- see above
 }
 
+// stepFile returns the path of a step's marker.
 func (b *build) stepFile(step int) string { return filepath.Join(b.stepsDir, strconv.Itoa(step)) }
 
 // finishRootStep records that the root script has succeeded, as berth_checkpoint does for the other steps.
@@ -44,26 +54,31 @@ func (b *build) finishRootStep() error {
 	if b.rootScript == "" {
 		return nil
 	}
-	defer time.Sleep(timestampTick) // so that the next step's files are newer
-	return os.WriteFile(b.stepFile(1), nil, 0o600)
+	if err := os.WriteFile(b.stepFile(1), nil, 0o600); err != nil {
+		return err
+	}
+
+	// File timestamps are coarse. Wait, so that the next step's files are newer than the marker.
+	time.Sleep(timestampTick)
+	return nil
 }
 
 // readProgress returns the progress of scripts that have ended. The scripts could forge it, but that's harmless: it
 // only decides which later setups can start from this image, and those are always from the same repository.
 func (b *build) readProgress(started time.Time, succeeded bool) *progress {
-	// Don't count files after a success. The last step has no checkpoint, and a step that calls exit skips the rest.
+	// After a success, the markers are incomplete: the last step writes none, and a step can exit early with status 0.
 	if succeeded {
 		return &progress{started: started, succeeded: true, finished: setupcache.CountSteps(b.rootScript, b.script)}
 	}
 
-	// The failed step is the first one without a file. It started when the step before it finished.
+	// The failed step is the first one without a marker. It started when the step before it finished.
 	p := &progress{started: started, failedStepStarted: started}
 	for {
-		info, err := os.Lstat(b.stepFile(p.finished + 1))
+		marker, err := os.Lstat(b.stepFile(p.finished + 1))
 		if err != nil {
 			return p
 		}
 		p.finished++
-		p.failedStepStarted = changeTime(info)
+		p.failedStepStarted = changeTime(marker)
 	}
 }

@@ -197,8 +197,8 @@ type dedupKey struct{ user, workspace, title, text string }
 
 func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
 	if n.User == "" {
-		// A notification without a user is for cluster admins. Its title names only the node, so the text is needed to
-		// tell the node's GPUs apart.
+		// A notification without a user is for cluster admins. Its title may name only a node, so the text is needed
+		// to tell that node's GPUs apart.
 		return dedupKey{title: n.Title, text: n.Text}
 	}
 	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
