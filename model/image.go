@@ -260,6 +260,6 @@ type NodePullEvent struct {
 	PullEvent
 }
 
-// ReasonPulling means that an instance's image is being pulled. If the progress is known, the
-// message starts with it.
+// ReasonPulling means that a node is looking for an instance's image, checking it or pulling it. If the progress of a
+// pull is known, the message starts with it.
 const ReasonPulling = "pulling_image"

@@ -131,6 +131,16 @@ func reasonText(i *model.Instance) string {
 	if i.InTheWay != "" && i.Reason == string(model.PhaseRunning) { // other runs are waiting for this one
 		return "blocking others"
 	}
+	return plainReasonText(i)
+}
+
+// plainReasonText returns the reason for an instance's status, without any details.
+func plainReasonText(i *model.Instance) string {
+	// A node also reports ReasonPulling while it checks an image that it already has. Only a pull has progress.
+	hasProgress := i.LatestRun != nil && i.LatestRun.PullPercent != nil
+	if i.Reason == model.ReasonPulling && !hasProgress {
+		return "preparing image"
+	}
 	return words.Reason(i.Reason)
 }
 
@@ -210,7 +220,7 @@ func instanceDetail(n *cli.NameResolver, r *instanceReport, wide bool) []output.
 		{Label: "Active jobs", Text: summarizeNames(i.ActiveJobs)},
 		{Label: "Directory", IsVerbatim: true, Text: i.LocalFolder.Path},
 		{Label: "Status", Text: i.JobStatus()},
-		{Label: "Reason", Text: words.Reason(i.Reason)},
+		{Label: "Reason", Text: plainReasonText(i)},
 		{Label: "Message", Text: n.About(i, i.Text().Brief())},
 		{Label: "Hint", Text: n.About(i, i.Text().Advice)},
 		{Label: "Blocking", Text: n.About(i, i.InTheWay)},

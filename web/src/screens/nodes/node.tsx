@@ -113,10 +113,9 @@ function phaseText(phase: string | undefined): string {
   switch (phase) {
     case "pending":
     case "assigned":
+    case "pulling":
     case "starting":
       return "starting";
-    case "pulling":
-      return "pulling image";
     case "running":
     case "stopping":
       return phase;
