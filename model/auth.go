@@ -20,7 +20,7 @@ type Ownership struct {
 
 // Ownership implements Owned.
 func (i *Instance) Ownership() Ownership {
-	return Ownership{i.Workspace, i.Owner, "instance " + i.Name}
+	return Ownership{i.Workspace, i.Owner, i.KindAndName()}
 }
 
 // Ownership implements Owned.

@@ -40,6 +40,15 @@ const MessageGone = "cleanup complete"
 // Text returns the instance's message, with its advice split out.
 func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advice) }
 
+// KindAndName returns how a message refers to the instance: "job train" or "instance dev". Jobs are stored as
+// instances, but users don't know them by that word.
+func (i *Instance) KindAndName() string {
+	if i.Kind == KindJob {
+		return "job " + i.Name
+	}
+	return "instance " + i.Name
+}
+
 // DescribeStatus returns the status and message as a phrase to follow the instance's name, such as "is running" or
 // "failed: exit code 3". run is the latest run, and may be nil.
 func (i *Instance) DescribeStatus(run *RunSummary) string {
@@ -105,14 +114,14 @@ func (i *Instance) CheckContainer(run *Run) error {
 	hasNoLiveRun := run == nil || run.Phase.IsTerminal()
 	if hasNoLiveRun && i.Status != StatusPending {
 		status := i.DescribeStatus(run.Summary())
-		return Errorf(CodeConflict, "instance %s %s", i.Name, status).
+		return Errorf(CodeConflict, "%s %s", i.KindAndName(), status).
 			Advise("To start it: `berth start %s`", i.Name)
 	}
 
 	hasYetToStart := run == nil || run.Phase.CanBecome(PhaseStarting)
 	if hasYetToStart {
 		status := i.DescribeStatus(run.Summary())
-		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, status).
+		return Errorf(CodeConflict, "%s has no container yet because it %s", i.KindAndName(), status).
 			Advise("To wait for it: `berth wait %s`", i.Name)
 	}
 	return nil

@@ -46,7 +46,7 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 
 	from := backups.Get(t, "id", c.Backup)
 	t.result.Object = inst.ID
-	t.result.Notice = "instance " + inst.Name + " restored from the backup taken at " + words.Time(from.CreatedAt)
+	t.result.Notice = inst.KindAndName() + " restored from the backup taken at " + words.Time(from.CreatedAt)
 
 	// Keep the old volume, because it may contain changes that aren't in the backup.
 	if v := volumes.Get(t, "id", inst.Volume); v != nil {

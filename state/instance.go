@@ -376,7 +376,7 @@ func (t instanceRules) require(id string) (*model.Instance, error) {
 		return inst, err
 	}
 	if inst.Desired == model.DesiredDeleted {
-		return nil, model.Errorf(model.CodeConflict, "instance %s is being deleted", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s is being deleted", inst.KindAndName())
 	}
 	return inst, nil
 }
@@ -486,7 +486,7 @@ func (t instanceRules) remove(inst *model.Instance) {
 	if inst.Kind == model.KindJob && !inst.IsPart() {
 		t.books().CloseJobAccount(inst.ID)
 	}
-	t.addEventOf("instance.gone", inst, "", "finished deleting instance "+inst.Name)
+	t.addEventOf("instance.gone", inst, "", "finished deleting "+inst.KindAndName())
 }
 
 // addPastCost adds a finished run's cost, in micro-USD, to its instance. That total outlives the run's own row.

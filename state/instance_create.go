@@ -179,7 +179,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	t.result.Object = inst.ID
 	t.instances.put(inst)
 	t.workspaces.acceptMembership(w) // creating work here can count as agreeing to be a member
-	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
+	t.addEventOf("instance.created", inst, "", inst.KindAndName()+" created from template "+inst.Template.Name)
 	return c.start(t, inst)
 }
 

@@ -78,7 +78,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	deleted.DeletedAt = t.at
 	deleted.Warning = nil
 
-	message := "instance " + deleted.Name + " " + why
+	message := deleted.KindAndName() + " " + why
 	t.retention.releaseFiles(&deleted) // schedules the deletion of a job's logs and leftover volumes
 	if fate := t.volumes.detach(&deleted); fate != "" {
 		message += "; its volume " + fate
@@ -143,7 +143,7 @@ func (t instanceRules) tick(inst *model.Instance) {
 	}
 
 	t.putWithParts(inst, &updated)
-	text := fmt.Sprintf("instance %s will be deleted at %s%s. %s",
-		updated.Name, words.Time(updated.ToBeDeletedAt), why, updated.Warning.Advice)
+	text := fmt.Sprintf("%s will be deleted at %s%s. %s",
+		updated.KindAndName(), words.Time(updated.ToBeDeletedAt), why, updated.Warning.Advice)
 	t.addEventOf("instance.ends_soon", &updated, updated.Warning.Reason, text)
 }

@@ -72,7 +72,7 @@ func (c *KeepInstance) checkNothingToKeep(t *entryTx, inst *model.Instance) erro
 	}
 	if inst.Spec.IdleTimeout > 0 && !c.Until.IsZero() {
 		// The owner probably meant to prevent an idle stop that has already happened.
-		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
+		return model.Errorf(model.CodeConflict, "%s isn't running", inst.KindAndName()).
 			Advise("To start it: `berth start %s`", inst.Name)
 	}
 	return nil
@@ -199,7 +199,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 
 	t.instances.putWithParts(old, &updated)
 	t.addEventOf("instance.extended", &updated, "",
-		fmt.Sprintf("instance %s %s (requested by %s)", updated.Name, what, t.env.Principal))
+		fmt.Sprintf("%s %s (requested by %s)", updated.KindAndName(), what, t.env.Principal))
 }
 
 // KeepVolume postpones the deletion of a detached volume. Only Undo can make the deletion happen sooner.

@@ -348,7 +348,7 @@ func (t instanceRules) checkTransferable(inst *model.Instance) error {
 		return model.Errorf(model.CodeConflict, "can't transfer array %s until it finishes", inst.Name).
 			Advise("To stop it now: `berth stop %s --wait`", inst.Name)
 	case run != nil && !run.Phase.IsTerminal():
-		return model.Errorf(model.CodeConflict, "can't transfer instance %s while it's %s", inst.Name, run.Phase).
+		return model.Errorf(model.CodeConflict, "can't transfer %s while it's %s", inst.KindAndName(), run.Phase).
 			Advise("Stop it first: `berth stop %s --wait`", inst.Name)
 	}
 	return nil

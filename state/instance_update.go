@@ -340,18 +340,18 @@ func (t instanceRules) checkChangeOfField(old, updated *model.Instance, field st
 		}
 	case "port_access":
 		if !isOwner && opensPort(old, updated) {
-			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
+			return t.deniedError("only " + old.Owner + " can make a port of " + old.KindAndName() + " public")
 		}
 	case "api":
 		reducesAccess := model.LesserAPI(old.Spec.API, updated.Spec.API) == updated.Spec.API
 		if reducesAccess {
 			t.addNotice("the reduced API access applies immediately")
 		} else if !isOwner {
-			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
+			return t.deniedError("only " + old.Owner + " can give " + old.KindAndName() + " API access")
 		}
 	case "secrets":
 		if !isOwner {
-			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
+			return t.deniedError("only " + old.Owner + " can change the secrets for " + old.KindAndName())
 		}
 		return t.checkSecrets(updated)
 	}
@@ -457,7 +457,7 @@ func (t instanceRules) addUpdateEvents(old, updated *model.Instance, changed []m
 			if !updated.ToBeDeletedAt.IsZero() {
 				expiry = " now expires at " + words.Time(updated.ToBeDeletedAt) + " (changed by "
 			}
-			t.addEventOf("instance.extended", updated, "", "instance "+updated.Name+expiry+t.env.Principal+")")
+			t.addEventOf("instance.extended", updated, "", updated.KindAndName()+expiry+t.env.Principal+")")
 		default:
 			names = append(names, words.Field(field.Name))
 		}
@@ -465,7 +465,7 @@ func (t instanceRules) addUpdateEvents(old, updated *model.Instance, changed []m
 
 	if len(names) > 0 {
 		t.addEventOf("instance.updated", updated, "",
-			"instance "+updated.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+			updated.KindAndName()+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
 	}
 }
 

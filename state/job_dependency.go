@@ -262,7 +262,7 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 	t.instances.put(&updated)
 	t.notePrivateResults(&updated)
 	t.addEventOf("instance.updated", &updated, "",
-		"instance "+updated.Name+": dependencies changed by "+t.env.Principal)
+		updated.KindAndName()+": dependencies changed by "+t.env.Principal)
 
 	for _, rank := range gangRanks(t, &updated) {
 		if err := t.leaveQueue(rank); err != nil {

@@ -128,7 +128,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 		return
 	}
 
-	message := "restoring instance " + inst.Name + " from the backup taken at " + words.Time(from.CreatedAt) +
+	message := "restoring " + inst.KindAndName() + " from the backup taken at " + words.Time(from.CreatedAt) +
 		" because node " + nodeName(t, v.Node) + " was lost"
 	t.setAside(&inst) // detaches the old volume, in case its node comes back
 	inst.FromBackup = from.ID

@@ -138,7 +138,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	run := t.latestRun(inst)
 	if run != nil && run.Phase.IsActive() {
 		return refuse(model.CodeConflict,
-			"instance %s already has an active run (%s). Stop it first", inst.Name, run.Phase)
+			"%s already has an active run (%s). Stop it first", inst.KindAndName(), run.Phase)
 	}
 
 	if run != nil && run.Phase == model.PhasePending {

@@ -31,7 +31,7 @@ func (t runRules) abandonActive(inst *model.Instance) error {
 		return nil
 	}
 	if nodes.Get(t, "id", run.Node).Reachable {
-		return model.Errorf(model.CodeConflict, "instance %s is still using its volume", inst.Name).
+		return model.Errorf(model.CodeConflict, "%s is still using its volume", inst.KindAndName()).
 			Advise("Stop it first: `berth stop %s`", inst.Name)
 	}
 	t.abandon(run)

@@ -176,7 +176,7 @@ func (v View) Secret(inst *model.Instance, name string) (*model.NamedSecret, err
 
 	owner := cmp.Or(inst.Owner, "its owner")
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s needs secret %s, which isn't set for %s or the workspace", inst.Name, name, owner).
+		"%s needs secret %s, which isn't set for %s or the workspace", inst.KindAndName(), name, owner).
 		Advise("To create it: `berth secret set %s`", name)
 }
 

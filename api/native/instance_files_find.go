@@ -182,12 +182,12 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	switch {
 	case inst.FromBackup != "":
 		return nil, model.Errorf(model.CodeConflict,
-			"instance %s has no files until it's restored from its backup", inst.Name).
+			"%s has no files until it's restored from its backup", inst.KindAndName()).
 			Advise("To restore and start it: `berth start %s --wait`", inst.Name)
 	case inst.JobArray != nil: // an array of jobs, where only the tasks have files
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
-		return nil, model.Errorf(model.CodeConflict, "instance %s is pending and has no files yet", inst.Name).
+		return nil, model.Errorf(model.CodeConflict, "%s is pending and has no files yet", inst.KindAndName()).
 			Advise("To see why: `berth get %s`", inst.Name)
 	case inst.Array != "": // a task in an array
 		return nil, model.Errorf(model.CodeConflict, "only the results of %s are kept, not its other files", inst.Name).
@@ -195,7 +195,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	}
 
 	return nil, model.Errorf(model.CodeConflict,
-		"instance %s has no files (status: %s)", inst.Name, strings.ToLower(string(inst.Status))).
+		"%s has no files (status: %s)", inst.KindAndName(), strings.ToLower(string(inst.Status))).
 		Advise("Files persist between runs only if the template has a data directory. To start the instance: `berth start %s`",
 			inst.Name)
 }

@@ -73,7 +73,7 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 			if in.Phase == string(model.DesiredDeleted) {
 				return presentWithPrice(v, asDeleted(inst)), nil
 			}
-			return nil, model.Errorf(model.CodeNotFound, "instance %s was deleted", inst.Name)
+			return nil, model.Errorf(model.CodeNotFound, "%s was deleted", inst.KindAndName())
 		}
 		inst = next
 	}
@@ -102,7 +102,7 @@ func checkPhase(inst *model.Instance, run *model.Run, phase string) (bool, error
 
 	// The phase hasn't been reached. Keep waiting, unless the instance has failed or is being deleted.
 	if inst.Reason == model.ReasonDependencyFailed {
-		return false, model.Errorf(model.CodeConflict, "instance %s: %s", inst.Name, inst.Message)
+		return false, model.Errorf(model.CodeConflict, "%s: %s", inst.KindAndName(), inst.Message)
 	}
 
 	switch inst.Status {
@@ -116,7 +116,7 @@ func checkPhase(inst *model.Instance, run *model.Run, phase string) (bool, error
 
 // unreachablePhase returns the error for an instance whose status keeps it from reaching the requested phase.
 func unreachablePhase(inst *model.Instance) *model.Error {
-	return model.Errorf(model.CodeConflict, "instance %s %s", inst.Name, inst.DescribeStatus(nil))
+	return model.Errorf(model.CodeConflict, "%s %s", inst.KindAndName(), inst.DescribeStatus(nil))
 }
 
 type waitNodeInput struct {

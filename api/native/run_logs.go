@@ -63,7 +63,7 @@ func previousRun(v *api.View, inst *model.Instance) (*model.Run, error) {
 			return previous, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeConflict, "instance %s has no previous run", inst.Name)
+	return nil, model.Errorf(model.CodeConflict, "%s has no previous run", inst.KindAndName())
 }
 
 func registerLogs(r *api.Router) {
@@ -158,7 +158,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	}
 
 	if in.Run != "" && (run == nil || run.Instance != inst.ID) {
-		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
+		return nil, model.Errorf(model.CodeNotFound, "%s has no run %q", inst.KindAndName(), in.Run).
 			Advise("To list its runs: `berth get %s -o wide`", inst.Name)
 	}
 
@@ -166,7 +166,7 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 		if inst.Array != "" { // a task of a job array
 			return nil, model.Errorf(model.CodeConflict, "job %s has no logs: %s", inst.Name, inst.Message)
 		}
-		return nil, model.Errorf(model.CodeConflict, "instance %s has no logs: it was never started", inst.Name)
+		return nil, model.Errorf(model.CodeConflict, "%s has no logs: it was never started", inst.KindAndName())
 	}
 
 	// A run has no log until it's placed on a node.
