@@ -33,6 +33,22 @@ func (m *Manager) updateHealth(device string, change func(*checkpoint.DeviceHeal
 	m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{*report}})
 }
 
+// reportHealth reports the current health of devices, even if it hasn't changed. amend adds to the report before it's
+// queued.
+func (m *Manager) reportHealth(devices []string, amend func(*model.Report)) {
+	// The cluster goes by a device's last report. Hold the same lock as updateHealth, so that a newer report can't be
+	// queued between reading the health and queuing it.
+	m.tester.mu.Lock()
+	defer m.tester.mu.Unlock()
+
+	var report model.Report
+	for _, device := range devices {
+		report.Health = append(report.Health, m.host.Checkpoint.Health(device).Report(device))
+	}
+	amend(&report)
+	m.host.Reports.Add(report)
+}
+
 // driverLoadID returns an ID that changes whenever the host reboots or the GPU driver is reloaded.
 func (m *Manager) driverLoadID() string { return m.host.BootID + "/" + m.cfg.GPU.Status().DriverLoadID }
 

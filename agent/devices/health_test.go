@@ -1,10 +1,15 @@
 package devices
 
 import (
+	"context"
+	"fmt"
+	"sync"
 	"testing"
 
 	"berth/agent/checkpoint"
 	"berth/gpu"
+	"berth/gpu/gputest"
+	"berth/model"
 )
 
 // Nobody pays for a MIG device whose GPU is broken.
@@ -17,4 +22,64 @@ func TestSliceOfABrokenGPU(t *testing.T) {
 	if !m.IsBroken("MIG-1", false) {
 		t.Error("the slice of a broken GPU isn't broken")
 	}
+}
+
+// hookedRuntime calls a function when it gets the node's devices.
+type hookedRuntime struct {
+	Runtime
+	onSetDevices func()
+}
+
+func (r hookedRuntime) SetDevices(context.Context, []gpu.ContainerDevice) error {
+	r.onSetDevices()
+	return nil
+}
+
+// The cluster goes by a device's last report. A fault that appears while the inventory is being reported must not be
+// overwritten by the health that the device had before.
+func TestInventoryDoesNotHideANewFault(t *testing.T) {
+	// With this many devices, the fault almost always appears while their health is being read.
+	inventory := gpu.Inventory{Devices: make([]gpu.Info, 20_000)}
+	for i := range inventory.Devices {
+		inventory.Devices[i].UUID = fmt.Sprint("GPU-", i)
+	}
+
+	for range 5 {
+		m := newTestManager(t, inventory.Devices[0])
+		m.cfg.GPU = &gputest.Fake{}
+
+		var fault sync.WaitGroup
+		m.host.Runtime = hookedRuntime{onSetDevices: func() {
+			fault.Go(func() {
+				m.updateHealth("GPU-0", func(h *checkpoint.DeviceHealth) {
+					h.Sample = gpu.Fault{Reason: "ecc", Severity: gpu.Broken}
+				})
+			})
+		}}
+		if err := m.configure(t.Context(), &inventory); err != nil {
+			t.Fatal(err)
+		}
+		fault.Wait()
+
+		if got := lastReportedHealth(t, m, "GPU-0"); got != gpu.Unhealthy {
+			t.Fatalf("the broken GPU was last reported as %s", got)
+		}
+	}
+}
+
+// lastReportedHealth returns what the cluster would conclude about a device from the queued reports.
+func lastReportedHealth(t *testing.T, m *Manager, device string) (last gpu.Health) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	m.host.Reports.Run(ctx, func(_ context.Context, batch model.Report) error {
+		for _, report := range batch.Health {
+			if report.Device == device {
+				last = report.Health
+			}
+		}
+		cancel()
+		return nil
+	})
+	return last
 }

@@ -65,11 +65,11 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	isListed := func(device string) bool { return inventory.GPUIndex(device) >= 0 }
 	m.host.Checkpoint.RetainSlices(isListed)
 
-	report := model.Report{Devices: inventory}
+	var uuids []string
 	for _, d := range inventory.Devices {
-		report.Health = append(report.Health, m.host.Checkpoint.Health(d.UUID).Report(d.UUID))
+		uuids = append(uuids, d.UUID)
 	}
-	m.host.Reports.Add(report)
+	m.reportHealth(uuids, func(report *model.Report) { report.Devices = inventory })
 	return nil
 }
 

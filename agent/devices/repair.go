@@ -113,13 +113,7 @@ func (r *repairer) executeStep(ctx context.Context, device string, order *gpu.Re
 		r.results[device] = result
 	}
 
-	// Hold the same lock as updateHealth, so that reports about the device stay in order.
-	r.m.tester.mu.Lock()
-	defer r.m.tester.mu.Unlock()
-
-	report := r.m.host.Checkpoint.Health(device).Report(device)
-	report.RepairResult = &result
-	r.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
+	r.m.reportHealth([]string{device}, func(report *model.Report) { report.Health[0].RepairResult = &result })
 }
 
 // reset resets an order's GPUs. It stops the services that have them open, and restarts those afterward.

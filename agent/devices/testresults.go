@@ -57,13 +57,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 		}
 	})
 
-	// Hold the same lock as updateHealth, so that reports about the device stay in order.
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	report := t.m.host.Checkpoint.Health(device).Report(device)
-	report.HealthCheck = &result
-	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
+	t.m.reportHealth([]string{device}, func(report *model.Report) { report.Health[0].HealthCheck = &result })
 }
 
 // coversEarlierCopyFailures reports whether a test retried the copies that failed in the device's earlier tests. One of
