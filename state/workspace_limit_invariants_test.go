@@ -206,13 +206,25 @@ func killSwitchStops(before, after View, cmd Command) error {
 	return nil
 }
 
-// tickDone requires that nothing is due after a tick.
+// tickDone requires that nothing is due after a tick, except for work that arose once its timers had run.
 func tickDone(after View, cmd Command, res Result) error {
-	c, _ := cmd.(*Tick)
-	if due := after.NextTickAt(); c != nil && res.Err == nil && !res.Replay && !due.IsZero() && !due.After(after.At()) {
-		return fmt.Errorf("tick: at %s it left what was due at %s", after.At(), due)
+	if _, isTick := cmd.(*Tick); !isTick || res.Err != nil || res.Replay {
+		return nil
 	}
-	return nil
+	due := after.NextTickAt()
+	if due.IsZero() || due.After(after.At()) {
+		return nil
+	}
+
+	// If the tick has deleted an array or a gang, followUp has since stopped its runs. Those on a node that has long
+	// been unreachable are left for the next tick to abandon.
+	if run, at := nextAbandonment(after); run != nil && at.Equal(due) {
+		inst := after.Instance(run.Instance)
+		if inst.IsPart() && inst.DeletedAt.Equal(after.At()) && run.ModifyIndex == res.Index {
+			return nil
+		}
+	}
+	return fmt.Errorf("tick: at %s it left what was due at %s", after.At(), due)
 }
 
 // waitsBounded requires that an interactive run expires an hour after a limit began to keep it
