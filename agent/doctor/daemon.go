@@ -43,8 +43,10 @@ func (e *checker) checkMountNamespace(context.Context) {
 	daemonLink := fmt.Sprintf("/proc/%d/ns/mnt", pid)
 	daemonNS, daemonErr := os.Readlink(e.path(daemonLink))
 	switch {
-	case hostErr != nil || daemonErr != nil:
-		e.warn("mount-namespace", "", "can't determine berthd's mount namespace (pid %d)", pid)
+	case hostErr != nil:
+		e.warn("mount-namespace", "", "can't determine the host's mount namespace: %v", hostErr)
+	case daemonErr != nil:
+		e.warn("mount-namespace", "", "can't determine berthd's mount namespace: %v", daemonErr)
 	case hostNS != daemonNS:
 		e.fail("mount-namespace",
 			"see the unit-mounts check; without systemd, make sure berthd isn't started with unshare or in a container",

@@ -267,7 +267,7 @@ func (e *checker) checkOpenFiles(context.Context) {
 		// The second field is the hard limit, which is either a number or "unlimited".
 		if hard, err := strconv.Atoi(fields[1]); err == nil && hard < minOpenFiles {
 			e.warn("open-files", "set LimitNOFILE=1048576 in berthd.service, or ulimit -Hn 1048576",
-				"open file limit for %s is %d, but at least %d is required", who, hard, minOpenFiles)
+				"open file limit for %s is %d, but a busy node needs at least %d", who, hard, minOpenFiles)
 			return
 		}
 
