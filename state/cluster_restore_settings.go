@@ -10,8 +10,8 @@ import (
 // Restoring a snapshot would also bring back its outdated settings, such as a shorter retention period or wider access.
 // This file merges those settings with the ones that were in effect just before the restore.
 //
-// Throughout, t is the transaction that has just loaded the snapshot's rows, and present is the whole state that's being
-// replaced. old is a row from the snapshot, and current is the same object in present.
+// Throughout, t is the transaction that has just loaded the snapshot's rows, and present is the whole state that's
+// being replaced. old is a row from the snapshot, and current is the same object in present.
 
 // keepSafeSettings picks the safer value wherever the snapshot and the current state differ: the later time for a stop
 // or deletion, and the narrower access. A stop, deletion or leak caused by an outdated setting couldn't be undone.
