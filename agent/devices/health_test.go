@@ -38,13 +38,13 @@ func (r hookedRuntime) SetDevices(context.Context, []gpu.ContainerDevice) error 
 // The cluster goes by a device's last report. A fault that appears while the inventory is being reported must not be
 // overwritten by the health that the device had before.
 func TestInventoryDoesNotHideANewFault(t *testing.T) {
-	// With this many devices, the fault almost always appears while their health is being read.
+	// With this many devices and rounds, the fault is likely to appear while their health is being read.
 	inventory := gpu.Inventory{Devices: make([]gpu.Info, 20_000)}
 	for i := range inventory.Devices {
 		inventory.Devices[i].UUID = fmt.Sprint("GPU-", i)
 	}
 
-	for range 5 {
+	for range 40 {
 		m := newTestManager(t, inventory.Devices[0])
 		m.cfg.GPU = &gputest.Fake{}
 
@@ -69,17 +69,19 @@ func TestInventoryDoesNotHideANewFault(t *testing.T) {
 
 // lastReportedHealth returns what the cluster would conclude about a device from the queued reports.
 func lastReportedHealth(t *testing.T, m *Manager, device string) (last gpu.Health) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-
-	m.host.Reports.Run(ctx, func(_ context.Context, batch model.Report) error {
+	record := func(_ context.Context, batch model.Report) error {
 		for _, report := range batch.Health {
 			if report.Device == device {
 				last = report.Health
 			}
 		}
-		cancel()
 		return nil
-	})
+	}
+
+	// The queue sends this many reports in several batches, so wait for all of them.
+	go m.host.Reports.Run(t.Context(), record)
+	if err := m.host.Reports.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	return last
 }
