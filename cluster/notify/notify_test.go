@@ -222,7 +222,7 @@ func TestNoFlood(t *testing.T) {
 		}
 		for i := 1; i <= 100; i++ {
 			var isNext bool
-			if _, all, isNext = strings.Cut(all, fmt.Sprintf("instance i%d deleted", i)); !isNext {
+			if _, all, isNext = strings.Cut(all, fmt.Sprintf("job i%d deleted", i)); !isNext {
 				t.Fatalf("notification %d is missing or out of order", i)
 			}
 		}
