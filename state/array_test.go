@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"berth/model"
 	"berth/model/process"
@@ -116,6 +117,29 @@ func TestOneEntryCancelsOrDeletesArray(t *testing.T) {
 	if out := w.want(fmt.Sprintf("report n1 run=%s:stopped", w.store.View().Instance("s_1").Run)); !strings.Contains(out, "instance.gone s:") {
 		t.Fatal(out)
 	}
+}
+
+// The tick that deletes an array only stops its tasks. A task whose node has long been unreachable must be abandoned
+// by the next one, or it would count toward its owner's limits until the node is back.
+func TestExpiredArrayAbandonsTaskOnUnreachableNode(t *testing.T) {
+	w := newArrayWorld(t, "", "array=0-1%1")
+	w.start(0, 0)
+	expiry := w.store.View().At().Add(time.Hour)
+	if res := w.apply(&UpdateInstance{ID: "s", ToBeDeletedAt: model.Some(expiry)}, annCaller); res.Err != nil {
+		t.Fatal(res.Err)
+	}
+	w.want("unreachable n1")
+
+	w.want("clock 2h")
+	w.want("tick", "instance.ends_soon")
+	w.want("clock 2h")
+	w.want("tick", "run.stop_requested")
+
+	v := w.store.View()
+	if due := v.NextTickAt(); due.IsZero() || due.After(v.At()) {
+		t.Fatalf("the next tick is due at %s, want by %s", due, v.At())
+	}
+	w.want("tick", "abandoned because node host-n1 is unreachable")
 }
 
 // Limits make tasks wait. Only the removal of the user ends the array.
