@@ -31,6 +31,9 @@ import (
 
 // StoreUpload implements model.NodeService.
 func (a *Agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
+	// Jobs that have ended since the last sweep must not count toward the user's quota.
+	a.removeUploads()
+
 	id, size, err := a.uploads.Add(ctx, uploader, archive)
 	return model.Upload{ID: id, Size: size, Node: a.cfg.Node}, err
 }
@@ -46,9 +49,13 @@ func (a *Agent) ReadUpload(_ context.Context, id string, offset int64) ([]byte, 
 }
 
 // removeUploads deletes the uploads that no instance needs. The archives of this node's own runs always stay, because
-// the cluster counts on them in place of a backup.
+// the cluster counts on them in place of a backup. It does nothing until the cluster has said which are needed.
 func (a *Agent) removeUploads() {
 	a.mu.Lock()
+	if !a.view.received {
+		a.mu.Unlock()
+		return
+	}
 	needed := slices.Clone(a.view.neededUploads)
 	for _, assignment := range a.view.assignments {
 		if upload := assignment.Spec.Upload; upload != nil {

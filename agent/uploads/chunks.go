@@ -109,7 +109,7 @@ func (a *archiveSearch) close() {
 }
 
 // lastUse estimates when an archive was last uploaded or used. A spare's modification time is when it became a spare,
-// which happened at least minAge after its last use.
+// which usually happened minAge after its last use.
 func lastUse(archive fs.FileInfo) time.Time {
 	if strings.HasPrefix(archive.Name(), sparePrefix) {
 		return archive.ModTime().Add(-minAge)

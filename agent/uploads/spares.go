@@ -37,12 +37,64 @@ func (s *Store) move(from, to string) error {
 	return durablefile.SyncDir(s.dir)
 }
 
-// restoreSpare turns a spare back into a regular archive. The user then has minAge to create an instance with it.
+// restoreSpare turns a spare back into a regular archive. The user then has time to create an instance with it.
 func (s *Store) restoreSpare(id string) {
 	s.moving.Lock()
 	defer s.moving.Unlock()
 	_ = s.move(sparePrefix+id, id) // usually there is no such spare
 }
+
+// RemoveUnused turns the archives that aren't listed in needed into spares, and deletes the spares that are over their
+// limits. It keeps going after a failure, and returns all the errors joined.
+func (s *Store) RemoveUnused(needed []string) error {
+	s.moving.Lock()
+	defer s.moving.Unlock()
+
+	entries, err := os.ReadDir(s.dir)
+	errs := []error{err}
+
+	var unused []fs.FileInfo
+	for _, entry := range entries {
+		id, isSpare := strings.CutPrefix(entry.Name(), sparePrefix)
+		isNeeded := slices.Contains(needed, id)
+		switch {
+		case isSpare && isNeeded:
+			// It became a spare before this node heard of the instance that needs it.
+			errs = append(errs, s.move(entry.Name(), id))
+		case !isSpare && !isNeeded && !strings.HasPrefix(id, unfinishedPrefix):
+			if info, err := entry.Info(); err == nil { // fails if the archive was deleted after ReadDir
+				unused = append(unused, info)
+			}
+		}
+	}
+
+	for _, id := range chooseSpares(unused) {
+		errs = append(errs, s.move(id, sparePrefix+id))
+	}
+
+	errs = append(errs, s.removeSpares())
+	return errors.Join(errs...)
+}
+
+// chooseSpares returns the IDs of the unused archives that become spares, oldest first. Each user's latest archives
+// stay, because the user may be about to create instances with them. It reorders unused.
+func chooseSpares(unused []fs.FileInfo) (ids []string) {
+	slices.SortFunc(unused, newestFirst)
+
+	userBytes := map[string]int64{}
+	for _, archive := range unused {
+		user := model.UploadAccount(archive.Name())
+		userBytes[user] += max(archive.Size(), minSize)
+		if time.Since(archive.ModTime()) >= minAge || userBytes[user] > maxUnusedBytes {
+			ids = append(ids, archive.Name())
+		}
+	}
+
+	slices.Reverse(ids)
+	return ids
+}
+
+func newestFirst(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) }
 
 // removeSpares deletes the spares that are too old or don't fit within the limits, or all of them if the disk is nearly
 // full. Losing a spare is safe: no instance needs it, and the user can upload the files again.
@@ -67,7 +119,7 @@ func (s *Store) removeSpares() error {
 	}
 
 	// Go from newest to oldest, so that the spares most likely to be resubmitted get the space.
-	slices.SortFunc(spares, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	slices.SortFunc(spares, newestFirst)
 
 	userBytes := map[string]int64{}
 	groupBytes := map[string]int64{}

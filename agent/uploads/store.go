@@ -15,7 +15,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +36,9 @@ const (
 	// minAge is how long an unused archive is kept before it becomes a spare (see Store). That gives its user time to
 	// create an instance with it.
 	minAge = time.Hour
+	// maxUnusedBytes limits a user's unused archives that are kept for minAge. Every edit of a project leaves a whole
+	// archive behind, so an hour of edits would otherwise use up the user's quota, or fill a worker's disk.
+	maxUnusedBytes = model.MaxUploadBytes
 	// checkBytes is how many bytes are written between checks of the quotas and the disk's free space.
 	checkBytes = 16 << 20
 	// At least 1/minFreeDivisor of the disk must stay free.
@@ -286,34 +288,4 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 func (s *Store) open(id string) (*os.File, error) {
 	s.restoreSpare(id)
 	return os.Open(filepath.Join(s.dir, id)) // #nosec G304 -- the id has no separators
-}
-
-// RemoveUnused turns the archives that aren't listed in needed into spares, and deletes the spares that are over their
-// limits. It keeps going after a failure, and returns all the errors joined.
-func (s *Store) RemoveUnused(needed []string) error {
-	s.moving.Lock()
-	defer s.moving.Unlock()
-
-	entries, err := os.ReadDir(s.dir)
-	errs := []error{err}
-	for _, entry := range entries {
-		name := entry.Name()
-		info, err := entry.Info()
-		if err != nil {
-			continue // the archive was deleted after ReadDir
-		}
-		if time.Since(info.ModTime()) < minAge {
-			continue // its user may be about to create an instance with it
-		}
-		if strings.HasPrefix(name, ".") {
-			continue // it's unfinished, or already a spare
-		}
-		if slices.Contains(needed, name) {
-			continue
-		}
-		errs = append(errs, s.move(name, sparePrefix+name))
-	}
-
-	errs = append(errs, s.removeSpares())
-	return errors.Join(errs...)
 }

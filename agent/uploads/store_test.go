@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -190,5 +191,45 @@ func TestSparesAreLimited(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, name)); (err != nil) != (name == anna+"old") {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// TestUnusedArchivesAreLimited checks that a user's latest unused archives stay, and that needed ones are never lost.
+func TestUnusedArchivesAreLimited(t *testing.T) {
+	tier.Invariant(t)
+	s, dir := openStore(t)
+	anna := model.UploaderID("w", "w", "anna")
+	ben := model.UploaderID("w", "w", "ben")
+
+	// These are ordered from newest to oldest, and two fit within each limit.
+	archives := []struct{ before, after string }{
+		{anna + "1", anna + "1"},
+		{anna + "2", anna + "2"},
+		{anna + "3", sparePrefix + anna + "3"},
+		{anna + "4", sparePrefix + anna + "4"},
+		{anna + "5", ""},
+		{anna + "queued", anna + "queued"},
+		{sparePrefix + anna + "resubmitted", anna + "resubmitted"},
+		{ben + "1", ben + "1"},
+	}
+	var want []string
+	for i, archive := range archives {
+		path := filepath.Join(dir, archive.before)
+		at := time.Now().Add(-time.Duration(i) * time.Minute)
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 400<<20), os.Chtimes(path, at, at)); err != nil {
+			t.Fatal(err)
+		}
+		if archive.after != "" {
+			want = append(want, filepath.Join(dir, archive.after))
+		}
+	}
+
+	if err := s.RemoveUnused([]string{anna + "queued", anna + "resubmitted"}); err != nil {
+		t.Fatal(err)
+	}
+
+	slices.Sort(want)
+	if got, _ := filepath.Glob(filepath.Join(dir, "*")); !slices.Equal(got, want) {
+		t.Errorf("got  %q\nwant %q", got, want)
 	}
 }

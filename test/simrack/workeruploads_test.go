@@ -2,6 +2,7 @@ package simrack
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"berth/model"
 	"berth/runtime"
 	"berth/test/support/tier"
 )
@@ -52,6 +54,28 @@ func storedUploads(h *Host) []string {
 	paths, err := filepath.Glob(filepath.Join(h.Dir, "uploads", "*"))
 	h.rack.Must(err)
 	return paths
+}
+
+// Each edit leaves a whole archive on the server. Only those of unfinished jobs may use up the user's quota.
+func TestEditsDoNotUseUpTheUploadQuota(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: projectPrograms}, func(t *testing.T, r *Rack) {
+		server := r.Hosts[0]
+		anna := newCheckout(server.AddMember("anna"), "true")
+
+		for i := range model.MaxUserUploadBytes/model.MaxUploadBytes + 2 {
+			version := fmt.Sprint("edit-", i)
+			anna.submitVersion(version, "1s")
+			anna.Berth("wait", version)
+
+			// Make the archives look as large as an upload can be.
+			for _, path := range storedUploads(server) {
+				r.Must(os.Truncate(path, model.MaxUploadBytes))
+				r.Must(os.Chtimes(path, time.Now(), time.Now()))
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }
 
 // The worker is also the only node that could store a backup of the upload.
