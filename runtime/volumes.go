@@ -37,8 +37,13 @@ type Volumes interface {
 	RemountReadOnly(ctx context.Context, id string) error
 
 	// Unmount returns unused blocks to the disk and unmounts the volume. It's idempotent. Processes that are still
-	// using the volume's files can keep running, and the next Mount returns the same filesystem.
+	// using the volume's files can keep running, and the next Mount returns the same filesystem. Such a volume keeps
+	// its unused blocks until FreeReleased.
 	Unmount(ctx context.Context, id string) error
+
+	// FreeReleased returns to the disk the unused blocks of volumes that were still in use when they were unmounted,
+	// and no longer are. It returns the IDs of those volumes, even along with an error. Call it periodically.
+	FreeReleased(ctx context.Context) (freed []string, err error)
 
 	// Remove unmounts the volume and deletes all its data. It's idempotent. If a process is still using the volume's
 	// files, Remove deletes nothing and returns ErrInUse.

@@ -94,7 +94,7 @@ type Config struct {
 	Unlocked func()
 	// Mounted is called after a volume has been locked and mounted at dir, before it's trimmed.
 	Mounted func(ctx context.Context, volume, dir string)
-	// Unmounted is called after a leftover mount has been removed.
+	// Unmounted is called after a leftover mount has been removed, or an unmounted volume's space has been freed.
 	Unmounted func(ctx context.Context, volume string)
 	// ImagesChanged is called after images have been removed.
 	ImagesChanged func(ctx context.Context)
@@ -232,6 +232,7 @@ func (c *Collector) sweepLeftovers(ctx context.Context) {
 	}
 
 	c.removeLeftovers(ctx)
+	c.freeReleasedVolumes(ctx)
 	c.clearStaleDeadlines(ctx)
 	c.removeStaleNotices()
 	c.repairNetworks(ctx)

@@ -106,3 +106,38 @@ func TestIntervals(t *testing.T) {
 		<-ended
 	})
 }
+
+// The cluster has to hear that the volume takes less space than it did when it was unmounted.
+func TestSweepReportsReleasedVolume(t *testing.T) {
+	volumes := runtimetest.NewFakeVolumes(t.TempDir())
+	var reported []string
+	c := New(Config{
+		LogDir:    t.TempDir(),
+		NoticeDir: t.TempDir(),
+		Volumes:   volumes,
+		Networks:  runtimetest.NewFakeNetworks(t.TempDir()),
+		Guard:     guard.NewClient(""), // a guard that doesn't answer
+		Locks:     locks.New(),
+		Runs:      noRuns{},
+		Boottime:  func() time.Duration { return time.Hour },
+		Log:       slog.New(slog.DiscardHandler),
+		Unlocked:  func() {},
+		Unmounted: func(_ context.Context, volume string) { reported = append(reported, volume) },
+	})
+
+	if _, err := volumes.Mount(t.Context(), runtime.VolumeSpec{ID: "v", SizeMiB: 16}); err != nil {
+		t.Fatal(err)
+	}
+	release := volumes.Hold("v")
+	if err := volumes.Unmount(t.Context(), "v"); err != nil {
+		t.Fatal(err)
+	}
+	c.sweepLeftovers(t.Context())
+
+	release()
+	c.sweepLeftovers(t.Context())
+	c.sweepLeftovers(t.Context())
+	if len(reported) != 1 {
+		t.Errorf("reported %v, want the volume once", reported)
+	}
+}

@@ -61,6 +61,17 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	}
 }
 
+// freeReleasedVolumes frees the space of volumes that a host process kept using after they were unmounted.
+func (c *Collector) freeReleasedVolumes(ctx context.Context) {
+	freed, err := c.Volumes.FreeReleased(ctx)
+	if err != nil {
+		c.warn("failed to free the space of unmounted volumes; will retry", err)
+	}
+	for _, volume := range freed {
+		c.Unmounted(ctx, volume)
+	}
+}
+
 // releaseIfUnused calls release to unmount or delete a volume, unless something else has locked the volume. It reports
 // whether the volume was released.
 func (c *Collector) releaseIfUnused(

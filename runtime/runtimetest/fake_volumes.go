@@ -35,7 +35,8 @@ type fakeVolume struct {
 	sizeMiB  int64
 	mounted  bool
 	readOnly bool
-	holders  int // number of Hold calls that haven't been released
+	holders  int  // number of Hold calls that haven't been released
+	busy     bool // whether the volume was held when it was last unmounted, until FreeReleased reports it
 
 	// uses counts calls such as Mount and Unmount. Send fails if the count changes while it's sending the volume.
 	uses int
@@ -177,7 +178,27 @@ func (f *FakeVolumes) Unmount(ctx context.Context, id string) error {
 	if v == nil {
 		return nil
 	}
+	v.busy = v.holders > 0
 	return f.detach(id, v)
+}
+
+// FreeReleased implements runtime.Volumes.
+func (f *FakeVolumes) FreeReleased(ctx context.Context) (freed []string, err error) {
+	if err := f.enter(ctx, "FreeReleased"); err != nil {
+		return nil, err
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	for id, v := range f.volumes {
+		if v.busy && !v.mounted && v.holders == 0 {
+			v.busy = false
+			freed = append(freed, id)
+		}
+	}
+	slices.Sort(freed)
+	return freed, nil
 }
 
 // Remove implements runtime.Volumes.

@@ -47,6 +47,7 @@ func VolumesSuite(t *testing.T, host VolumesHost) {
 		{"bad specs", (*volumesSuite).badSpecs},
 		{"unmount and remove what isn't there", (*volumesSuite).absent},
 		{"in use", (*volumesSuite).inUse},
+		{"released after the unmount", (*volumesSuite).released},
 		{"remove", (*volumesSuite).remove},
 		{"list", (*volumesSuite).list},
 		{"reopen while mounted", (*volumesSuite).reopen},
@@ -223,6 +224,36 @@ func (s *volumesSuite) inUse(t *testing.T) {
 
 	release()
 	s.mustRemove(t, "vol-1")
+}
+
+func (s *volumesSuite) released(t *testing.T) {
+	freeReleased := func() []string {
+		freed, err := s.Volumes.FreeReleased(t.Context())
+		if err != nil {
+			t.Fatalf("FreeReleased: %v", err)
+		}
+		return freed
+	}
+
+	path := s.mustMount(t, spec("vol-1"))
+	release := s.Hold(t, runtime.Volume{ID: "vol-1", SizeMiB: 16, Mounted: true, Path: path})
+	defer release()
+	s.mustUnmount(t, "vol-1")
+	if freed := freeReleased(); len(freed) > 0 {
+		t.Errorf("freed %v while it's held", freed)
+	}
+
+	s.mustMount(t, spec("vol-1"))
+	if freed := freeReleased(); len(freed) > 0 {
+		t.Errorf("freed %v while it's mounted", freed)
+	}
+	s.mustUnmount(t, "vol-1")
+
+	release()
+	Eventually(t, "the volume is freed", func() bool { return len(freeReleased()) == 1 })
+	if freed := freeReleased(); len(freed) > 0 {
+		t.Errorf("freed %v twice", freed)
+	}
 }
 
 func (s *volumesSuite) remove(t *testing.T) {

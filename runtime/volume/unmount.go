@@ -143,11 +143,12 @@ func (v *Volumes) detach(ctx context.Context, id string) error {
 }
 
 // freeWhenUnused waits until no process is using an unmounted volume, and then frees the reserved space that holds no
-// data. Like waitUnused, it returns ErrInUse after the deadline.
+// data. Like waitUnused, it returns ErrInUse after the deadline. If it can't wait any longer, it leaves the work to
+// FreeReleased.
 func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.Time) error {
 	image, err := v.images.OpenFile(id+imageSuffix, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return v.clearBusy(id)
 	}
 	if err != nil {
 		return err
@@ -155,9 +156,13 @@ func (v *Volumes) freeWhenUnused(ctx context.Context, id string, deadline time.T
 	defer image.Close()
 
 	if err := waitUnused(ctx, image, deadline); err != nil {
+		v.markBusy(id)
 		return err
 	}
-	return deallocateUnwritten(image)
+	if err := deallocateUnwritten(image); err != nil {
+		return err
+	}
+	return v.clearBusy(id)
 }
 
 // waitUnused waits until no process is using the filesystem in an image. After the deadline, it returns ErrInUse, with

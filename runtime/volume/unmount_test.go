@@ -11,6 +11,7 @@ import (
 
 	"berth/runtime"
 	"berth/runtime/runtimetest"
+	"berth/runtime/volume"
 )
 
 // copyMounts starts a process with a copy of all mounts, as a starting container has. The result ends the process.
@@ -77,4 +78,27 @@ func TestUnmountAll(t *testing.T) {
 		t.Errorf("%v; mounted are %v", err, f.mounts())
 	}
 	f.mustMount("open", 8)
+}
+
+// TestSpaceOfBusyVolumeIsFreedLater has a process let go of an unmounted volume after berthd has restarted.
+func TestSpaceOfBusyVolumeIsFreedLater(t *testing.T) {
+	f := newFixture(t)
+	f.SetInUseTimeout(0)
+	open, err := os.Open(f.mustMount("vol", 256))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer open.Close()
+	if err := f.Unmount(t.Context(), "vol"); err != nil {
+		t.Fatal(err)
+	}
+
+	restarted := f.reopen(volume.Config{})
+	open.Close()
+	runtimetest.Eventually(t, "the empty volume occupies at most 16 MiB", func() bool {
+		if _, err := restarted.FreeReleased(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return f.mustList()[0].DiskMiB <= 16
+	})
 }

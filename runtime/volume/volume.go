@@ -7,7 +7,7 @@
 //
 // Unmounting: Unmount is lazy, like umount -l. The filesystem stays active until all open files are closed, and a Mount
 // in the meantime reuses the loop device. Unmount waits up to 2 seconds for the files to be closed. A volume that's
-// still busy keeps its reserved space until the next unmount.
+// still busy keeps its reserved space until FreeReleased finds it unused.
 //
 // Crashes: A new image has a temporary name until it's complete. The kernel detaches loop devices after their last use,
 // so a killed process doesn't leak them. Volumes stay mounted, and the next process finds them in the mount table.
@@ -54,6 +54,7 @@ const (
 	// These are the subdirectories of Config.Dir.
 	imagesDir = "images"
 	mountsDir = "mounts"
+	busyDir   = "busy" // created when it's first needed
 )
 
 // Config configures Volumes. Only Dir is required.
