@@ -8,6 +8,7 @@ import (
 	"berth/agent/caches"
 	"berth/agent/containerspec"
 	"berth/runtime"
+	"berth/runtime/logwriter"
 )
 
 // A cache is a disk that's mounted at a job's ~/.cache and kept for later jobs. Caches only use space that volumes
@@ -65,6 +66,14 @@ func (p *preparer) mountCache(ctx context.Context, resources *containerspec.Reso
 	resources.Cache = dir
 	if err != nil {
 		resources.CacheProblem = err.Error()
+	}
+}
+
+// logEmptiedCache tells the user in the run's log if its cache had to be emptied. Only one attempt to prepare the run
+// finds that out, so call it even if the attempt failed. The run must not have a container.
+func (r *runner) logEmptiedCache(resources *containerspec.Resources) {
+	if resources.Cache != "" && resources.CacheProblem != "" {
+		logwriter.Note(r.agent.LogPath(r.run), "warning: "+resources.CacheProblem)
 	}
 }
 

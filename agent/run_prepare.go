@@ -162,6 +162,8 @@ func (r *runner) finishPreparing(
 		r.progress.runningNotes += "; " + message // repeat it once the run is running, so that the user sees it
 	}
 
+	r.logEmptiedCache(resources)
+
 	if f := worstFailure(failures); f != nil {
 		r.handlePrepareError(in, f)
 		return

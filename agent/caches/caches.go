@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/agent/locks"
+	"berth/internal/durablefile"
 	"berth/internal/keylock"
 	"berth/model"
 	"berth/runtime"
@@ -184,7 +185,25 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 			return "", err
 		}
 	}
-	return dir, os.WriteFile(filepath.Join(dir, dirtyMarker), nil, 0o600)
+	return dir, markDirty(dir)
+}
+
+// markDirty durably adds dirtyMarker to the cache that's mounted at dir. Without the sync, a power cut could lose the
+// marker but keep some of a run's writes, because overwriting a file in place doesn't commit the journal.
+func markDirty(dir string) error {
+	// Syncing again would have to wait for the writes of other runs.
+	if isDirty(dir) {
+		return nil
+	}
+
+	marker := filepath.Join(dir, dirtyMarker)
+	if err := os.WriteFile(marker, nil, 0o600); err != nil {
+		return err
+	}
+	if err := durablefile.SyncDir(dir); err != nil {
+		return errors.Join(err, os.Remove(marker)) // so that the next run doesn't rely on it
+	}
+	return nil
 }
 
 // isDirty reports whether the cache that's mounted at dir has dirtyMarker.
@@ -250,8 +269,13 @@ func (s *Store) touch(id string) {
 }
 
 // lastUse returns when a cache was last used, or the zero time if that's unknown.
-func (s *Store) lastUse(id string) time.Time {
-	info, err := os.Stat(s.lastUsePath(id))
+func (s *Store) lastUse(v runtime.Volume) time.Time {
+	// A writable cache is in use or about to be released, which is when the time is recorded.
+	if isWritable(v) {
+		return time.Now()
+	}
+
+	info, err := os.Stat(s.lastUsePath(v.ID))
 	if err != nil {
 		return time.Time{}
 	}
@@ -262,7 +286,7 @@ func (s *Store) lastUse(id string) time.Time {
 func (s *Store) sortByLastUse(list []runtime.Volume) {
 	lastUse := map[string]time.Time{}
 	for _, v := range list {
-		lastUse[v.ID] = s.lastUse(v.ID)
+		lastUse[v.ID] = s.lastUse(v)
 	}
 	slices.SortFunc(list, func(a, b runtime.Volume) int { return lastUse[b.ID].Compare(lastUse[a.ID]) })
 }

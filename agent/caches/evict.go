@@ -59,7 +59,7 @@ func (s *Store) evictable(u usage) (ids []string) {
 	s.sortByLastUse(u.idle)
 	for i, v := range u.idle {
 		overBudget := v.DiskMiB > u.budgetMiB || i >= maxIdleCaches
-		expired := time.Since(s.lastUse(v.ID)) > maxIdleTime
+		expired := time.Since(s.lastUse(v)) > maxIdleTime
 		clearedByOwner := s.instructions.Load().IsCleared(v.ID)
 		if overBudget || expired || clearedByOwner {
 			ids = append(ids, v.ID)
@@ -154,12 +154,10 @@ func (s *Store) collect(ctx context.Context) {
 		return
 	}
 
-	for _, v := range list {
-		if s.isInUse(v.ID) {
-			s.touch(v.ID)
-		}
-	}
 	s.releaseUnused(ctx, list, maxMountedIdle)
+	if _, err := s.cfg.Volumes.FreeReleased(ctx); err != nil {
+		retry.Warn(s.cfg.Log, "failed to free the space of unmounted caches; will retry", err)
+	}
 
 	s.withLock(ctx, func() {
 		// List the caches again, since one may have been mounted in the meantime.

@@ -44,8 +44,16 @@ func (s *Store) release(ctx context.Context, v runtime.Volume, stayMounted bool)
 		if s.isInUse(v.ID) {
 			return
 		}
+		if isWritable(v) {
+			s.touch(v.ID)
+		}
 
-		// If the sync failed, files may be truncated. In that case dirtyMarker stays, so that the next Acquire
+		// A short run may have come and gone during the first sync. If none did, this one has nothing to write.
+		if err == nil {
+			err = s.cfg.Volumes.Sync(ctx, v.ID)
+		}
+
+		// If a sync failed, files may be truncated. In that case dirtyMarker stays, so that the next Acquire
 		// replaces the cache.
 		if err == nil && isDirty(v.Path) {
 			err = os.Remove(filepath.Join(v.Path, dirtyMarker))

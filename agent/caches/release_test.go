@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"sync"
 	"testing"
+	"time"
 
 	"berth/runtime"
 )
@@ -113,5 +116,50 @@ func TestStoppingUnmountsUnusedCaches(t *testing.T) {
 		n.Run(ctx)
 		n.wantMount("idle", "unmounted")
 		n.wantMount("busy", "writable")
+	})
+}
+
+// syncHook calls afterSync each time a volume has been synced.
+type syncHook struct {
+	runtime.Volumes
+	afterSync func()
+}
+
+func (v syncHook) Sync(ctx context.Context, id string) error {
+	err := v.Volumes.Sync(ctx, id)
+	v.afterSync()
+	return err
+}
+
+// A short job can start and end while the writes of the previous one are being synced.
+func TestCacheIsCleanOnlyAfterLastWriteIsSynced(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.cfg.Volumes = syncHook{n.volumes, sync.OnceFunc(func() {
+			n.start("a")
+			n.cfg.Locks.Unlock("a")
+			n.volumes.FailNext("Sync", errors.New("power cut"))
+		})}
+		n.run("a")
+		n.volumes.Reboot()
+		n.wantError("a", 4, errEmptied)
+	})
+}
+
+func TestLongRunKeepsCacheWithoutWrites(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.start("a")
+		started := time.Now()
+		time.Sleep(2 * maxIdleTime)
+		n.collect(n.t.Context())
+		if info, err := os.Stat(n.lastUsePath("a")); err != nil || !info.ModTime().Equal(started) {
+			t.Errorf("the time of last use was rewritten during the run (%v)", err)
+		}
+
+		// The cache counts as just used, both before and after it's released.
+		n.cfg.Locks.Unlock("a")
+		n.trim(n.t.Context(), 0)
+		n.want("a")
+		n.collect(n.t.Context())
+		n.want("a")
 	})
 }

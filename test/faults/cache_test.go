@@ -81,3 +81,38 @@ func TestIdleCache(t *testing.T) {
 	p.boot(p.server)
 	p.want("cached files", p.runCached("sha256sum -c sums; touch writable"), "last: OK")
 }
+
+// TestPowerCutEmptiesCacheInUse cuts the power when only one of a job's two changes has reached the disk.
+func TestPowerCutEmptiesCacheInUse(t *testing.T) {
+	tier.Gate(t)
+	p := newPowerTest(t, 1)
+	p.must(nil, p.rack.FormCluster(t.Context(), 1))
+	p.awaitReady(p.server)
+	p.runCached("echo A >db; echo A >db.version")
+	p.awaitIdleCache()
+
+	// Overwriting a file in place doesn't make ext4 commit its journal.
+	const update = "echo B 1<>db; echo B 1<>db.version; sync -d db.version; echo updated; sleep 600"
+	run := strings.Fields("run --cache models --storage 256MiB --memory 64MiB --image " + p.registry.Reference)
+	_, err := p.server.Berth(t.Context(), append(run, "-d", "writer", "--", "sh", "-ec", "cd ~/.cache; "+update)...)
+	p.must(nil, err)
+	p.eventually(func(ctx context.Context) error {
+		log, err := p.server.Berth(ctx, "logs", "writer")
+		if err == nil && !strings.Contains(log, "updated") {
+			return errors.New("the job hasn't written its files yet")
+		}
+		return err
+	})
+	p.must(nil, p.server.CutPower(t.Context()))
+	p.boot(p.server)
+	p.berth("rm writer --yes --wait")
+
+	const read = `echo "files: [$(cat ~/.cache/db* 2>/dev/null)]"`
+	out, err := p.server.BerthWithStderr(t.Context(), append(run, "reader", "--", "sh", "-c", read)...)
+	p.must(nil, err)
+	p.want("the cache", out, "files: []")
+
+	log, err := p.server.BerthWithStderr(t.Context(), "logs", "reader")
+	p.must(nil, err)
+	p.want("the finished job's log", log, "berth: warning: ~/.cache was emptied")
+}
