@@ -45,9 +45,10 @@ func (r *Runtime) mountCache(
 	oci.Mounts = append(slices.Clone(oci.Mounts), cache)
 	unmount = func() { _ = removeMount(cache.Source) } // on failure, removeStaleMounts retries at the next startup
 
+	var source string
 	hidden, err := r.findHiddenCache(c, root, cache.Destination, &oci)
 	if err == nil {
-		err = r.stageCache(c, hidden, cache.Source)
+		source, err = r.stageCache(ctx, c, hidden, cache)
 	}
 	if err != nil {
 		c.cacheProblem = err.Error()
@@ -63,7 +64,8 @@ func (r *Runtime) mountCache(
 	if err != nil {
 		return unmount, err
 	}
-	_, err = r.client.ContainerService().Update(ctx, c.record, "spec")
+	c.record.Labels[cacheLabel] = source
+	_, err = r.client.ContainerService().Update(ctx, c.record, "spec", "labels."+cacheLabel)
 	return unmount, err
 }
 
@@ -94,8 +96,10 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 	return filepath.Join(root, home, path.Base(target)), nil
 }
 
-// stageCache mounts the cache at staged, and mounts the entries of the hidden directory on top of it.
-func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
+// stageCache mounts the cache at mount.Source, and mounts the entries of the hidden directory on top of it. It returns
+// the directory in the cache's volume that the container gets.
+func (r *Runtime) stageCache(ctx context.Context, c *creation, hidden string, mount specs.Mount) (string, error) {
+	staged := mount.Source
 	firstHostID := int(c.ids.first) // the host ID of the container's root user
 	user := c.details.user
 	tree := cacheTree{uid: firstHostID + int(user.UID), gid: firstHostID + int(user.GID)} // the cache's owner
@@ -118,10 +122,10 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	// The mount point may still be missing, but if it exists, it must be a directory.
 	info, err := os.Lstat(hidden)
 	if ignoreNotExist(err) != nil {
-		return errCacheLocation
+		return "", errCacheLocation
 	}
 	if err == nil && !info.IsDir() {
-		return errCacheLocation
+		return "", errCacheLocation
 	}
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
@@ -129,7 +133,16 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	ownerUID := tree.uid - firstHostID
 	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, ownerUID))
 	if err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700)); err != nil {
-		return err
+		return "", err
+	}
+
+	links := linkCleaner{
+		target:  mount.Destination,
+		mounts:  c.spec.Mounts,
+		isInUse: func() (bool, error) { return r.isCacheInUse(ctx, source) },
+	}
+	if err := links.clean(unix.AT_FDCWD, source, ""); err != nil {
+		return "", err
 	}
 
 	if c.ids.isUsed() { // the container has a user namespace, so the mount has to map the files' owners
@@ -138,12 +151,12 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 		err = unix.Mount(source, staged, "", unix.MS_BIND, "")
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 
 	// Make the mount private, or the mounts on top of it would propagate to every other mount of the cache.
 	if err := unix.Mount("", staged, "", unix.MS_PRIVATE, ""); err != nil {
-		return err
+		return "", err
 	}
-	return tree.prepare(staged, hidden)
+	return source, tree.prepare(staged, hidden)
 }

@@ -37,7 +37,7 @@ type cacheTree struct {
 // prepare sets up the cache that's mounted at staged. hidden is the image's own cache directory.
 func (t *cacheTree) prepare(staged, hidden string) error {
 	return t.withDir(unix.AT_FDCWD, staged, func(top int) error {
-		// Ignore errors, because a job may have replaced this directory with a symlink.
+		// Ignore errors, because a job may have replaced this directory with a file, or a symlink that linkCleaner keeps.
 		_ = t.withDir(top, "huggingface", t.divertTokens)
 		return t.showImage(top, hidden, "")
 	})
@@ -70,10 +70,12 @@ func (t *cacheTree) divertTokens(dir int) error {
 		if _, err := unix.Readlinkat(dir, name, make([]byte, 1)); errors.Is(err, unix.EINVAL) {
 			_ = unix.Unlinkat(dir, name, 0)
 		}
-		t.addLink(dir, name, "/dev/shm/.huggingface-"+name)
+		t.addLink(dir, name, divertedTokenPath(name))
 	}
 	return nil
 }
+
+func divertedTokenPath(name string) string { return "/dev/shm/.huggingface-" + name }
 
 // addLink creates a link unless the name is taken.
 func (t *cacheTree) addLink(dir int, name, target string) {

@@ -77,7 +77,7 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 // internalLabels are the labels that this package adds to a container. Callers don't see them.
 var internalLabels = []string{
 	startedLabel, idLabel, stopSignalLabel, diskLabel, codeLabel, cpuLabel, coresLabel, sharesLabel,
-	cudaLabel, imagestore.DigestLabel,
+	cudaLabel, cacheLabel, imagestore.DigestLabel,
 }
 
 // describeContainer combines a container's record with its task's process, which is nil if there is no task. Without a

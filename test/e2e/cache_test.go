@@ -100,6 +100,36 @@ func TestCacheOutlastsJobs(t *testing.T) {
 	d.runCached(demo, "test ! -e model")
 }
 
+// TestCacheDropsOutsideLinks checks that a link to one job's volume doesn't break other jobs.
+func TestCacheDropsOutsideLinks(t *testing.T) {
+	tier.Gate(t)
+	const demo = testdaemon.ImageName
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+
+	const linkOut = "mkdir /tmp/hf; rm -r huggingface; ln -s /tmp/hf huggingface"
+	d.runCached(demo, linkOut+`
+		mkdir -p torch/hub; ln -s ../../../out torch/hub/checkpoints; ln -s /tmp/hf pip
+		echo kept >model; ln -s ../model torch/relative; ln -s ~/.cache/model absolute`)
+	const download = "mkdir -p huggingface/hub/m torch/hub/checkpoints/m pip/m"
+	equal(t, "links within the cache", d.runCached(demo, download+"; cat torch/relative absolute"), "kept kept")
+
+	// A job keeps its link for as long as it runs, so other jobs have to do without the cache.
+	d.runCached(demo, "sleep 600", "-d", "holder")
+	d.WaitFor("holder", "running")
+	d.runCached(demo, "test -L huggingface/token; test -e model")
+	d.Execute("holder", "cd ~/.cache; "+linkOut)
+	d.runCached(demo, "sleep 600", "-d", "second")
+	d.awaitBerthOutput(`won't be kept: its symlink "huggingface"`, "get", "second")
+	d.Execute("second", "mkdir -p ~/.cache; cd ~/.cache; "+download)
+	d.Execute("holder", "test -L ~/.cache/huggingface")
+
+	d.Run("stop", "holder", "--wait")
+	equal(t, "the repaired cache", d.runCached(demo, download+"; cat model"), "kept")
+	d.Run("stop", "second", "--wait")
+}
+
 func TestCacheOmitsBuilds(t *testing.T) {
 	tier.Full(t, "hosts")
 	d := newDaemon(t)
