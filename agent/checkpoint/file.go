@@ -32,6 +32,9 @@ type File struct {
 	data data
 	// holders records how many thousandths of a device each run has reserved, keyed by device UUID and then by run ID.
 	holders map[string]map[string]int
+	// textLen and draftLen are the lengths of the text in the file and in its draft (see replaceFile), without the
+	// padding. Each is 0 unless this process has written that text successfully.
+	textLen, draftLen int
 }
 
 // data is what's stored in the file.
@@ -129,9 +132,15 @@ func (f *File) save(next data) error {
 	if err != nil {
 		return fmt.Errorf("agent: encode %s: %w", f.path, err)
 	}
-	if err := replaceFile(f.path, text); err != nil {
+	if err := replaceFile(f.path, text, f.draftLen); err != nil {
+		// There's no telling what has reached the disk.
+		f.textLen = 0
+		f.draftLen = 0
 		return fmt.Errorf("agent: write %s: %w", f.path, err)
 	}
+
+	f.draftLen = f.textLen
+	f.textLen = len(text)
 	f.data = next
 	return nil
 }
@@ -141,15 +150,15 @@ const minFileSize = 64 << 10
 
 // replaceFile replaces a file atomically. The old file is kept as path+".new", and the next call overwrites it in
 // place. Both files thus keep their disk space, so the checkpoint can be written even when the disk is full. The text
-// is padded with spaces to fill the file.
-func replaceFile(path string, text []byte) error {
+// is padded with spaces to fill the file. draftLen is the length of the text in path+".new", or 0 if that's unknown.
+func replaceFile(path string, text []byte, draftLen int) error {
 	draft := path + ".new"
 	file, err := os.OpenFile(draft, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 
-	writeErr := writePadded(file, text)
+	writeErr := writePadded(file, text, draftLen)
 	syncErr := file.Sync()
 	closeErr := file.Close()
 	if err := errors.Join(writeErr, syncErr, closeErr); err != nil {
@@ -165,8 +174,9 @@ func replaceFile(path string, text []byte) error {
 	return durablefile.SyncDir(filepath.Dir(path))
 }
 
-// writePadded overwrites all of file with text followed by spaces. It doubles the file's size until the text fits.
-func writePadded(file *os.File, text []byte) error {
+// writePadded makes file hold text followed by spaces. It doubles the file's size until the text fits. oldLen is the
+// length of the text that the file holds now, or 0 if that's unknown.
+func writePadded(file *os.File, text []byte, oldLen int) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -177,7 +187,13 @@ func writePadded(file *os.File, text []byte) error {
 		size *= 2
 	}
 
-	padding := bytes.Repeat([]byte(" "), int(size)-len(text))
+	// Most of the file is padding, so don't rewrite the part that's already there.
+	end := int(size)
+	if oldLen > 0 && size == info.Size() {
+		end = max(len(text), oldLen)
+	}
+
+	padding := bytes.Repeat([]byte(" "), end-len(text))
 	_, err = file.Write(append(text, padding...))
 	return err
 }

@@ -2,8 +2,10 @@ package checkpoint
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	goruntime "runtime"
 	"strings"
 	"testing"
 	"time"
@@ -159,9 +161,63 @@ func TestPortsAreReused(t *testing.T) {
 func TestFileGrows(t *testing.T) {
 	for size, want := range map[int]int{minFileSize: minFileSize, minFileSize + 1: 2 * minFileSize} {
 		path := filepath.Join(t.TempDir(), "agent.json")
-		err := replaceFile(path, make([]byte, size))
+		err := replaceFile(path, make([]byte, size), 0)
 		if text, _ := os.ReadFile(path); err != nil || len(text) != want {
 			t.Errorf("%d bytes are stored in %d: %v", size, len(text), err)
 		}
+	}
+}
+
+// bytesWritten returns how many bytes this thread has passed to write calls.
+func bytesWritten(t *testing.T) int {
+	t.Helper()
+	counters, err := os.ReadFile("/proc/thread-self/io")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var read, written int
+	if _, err := fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &read, &written); err != nil {
+		t.Fatal(err)
+	}
+	return written
+}
+
+func TestSaveSkipsPadding(t *testing.T) {
+	goruntime.LockOSThread()
+	defer goruntime.UnlockOSThread()
+
+	path := filepath.Join(t.TempDir(), "agent.json")
+	f, err := Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	save := func(length int) {
+		t.Helper()
+		bootID := strings.Repeat("b", length)
+		if err := f.SaveLifecycle("run", Lifecycle{BootID: bootID}); err != nil {
+			t.Fatal(err)
+		}
+		again, err := Open(path)
+		if err != nil || again.data.Lifecycles["run"].BootID != bootID {
+			t.Fatalf("a value of %d bytes can't be read back (%v)", length, err)
+		}
+	}
+
+	// A shorter text must leave nothing of a longer one, even one from an earlier process.
+	for _, length := range []int{9000, 10, 20, 5000, 2 * minFileSize, 30, 1, 7000, 8000} {
+		save(length)
+	}
+	f, err = Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	save(10)
+	save(10)
+
+	before := bytesWritten(t)
+	save(20)
+	if written := bytesWritten(t) - before; written > 4096 {
+		t.Errorf("saving a small checkpoint wrote %d bytes", written)
 	}
 }
