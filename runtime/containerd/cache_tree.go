@@ -37,7 +37,7 @@ type cacheTree struct {
 // prepare sets up the cache that's mounted at staged. hidden is the image's own cache directory.
 func (t *cacheTree) prepare(staged, hidden string) error {
 	return t.withDir(unix.AT_FDCWD, staged, func(top int) error {
-		// Ignore errors, because a job may have replaced this directory with a file, or a symlink that linkCleaner keeps.
+		// Ignore errors, because a job may have replaced this directory with a file or a symlink.
 		_ = t.withDir(top, "huggingface", t.divertTokens)
 		return t.showImage(top, hidden, "")
 	})
