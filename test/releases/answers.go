@@ -19,13 +19,15 @@ import (
 type Client struct {
 	Bin  string // folder of the program
 	Host *hosts.Host
-	Key  string // API key; empty: with the rights of root
+	Key  string   // API key; empty: with the rights of root
+	Env  []string // more environment variables, as NAME=VALUE
 }
 
 // Run runs berth and returns its output. The arguments are the words of line, and then more.
 func (c Client) Run(ctx context.Context, stdin, line string, more ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.Bin, "berth"), append(strings.Fields(line), more...)...)
 	cmd.Env = append(os.Environ(), "BERTH_SOCKET="+c.Host.Socket(), "BERTH_TOKEN="+c.Key)
+	cmd.Env = append(cmd.Env, c.Env...)
 	var stderr bytes.Buffer
 	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
 	out, err := cmd.Output()

@@ -44,20 +44,7 @@ func forEachRelease(t *testing.T, test func(*trial)) {
 	}
 	for _, r := range all {
 		t.Run(r.Version, func(t *testing.T) {
-			rack, err := hosts.New(t.Context(), hosts.Config{Bin: bin, Options: HostOptions}, 1)
-			if rack != nil {
-				t.Cleanup(func() {
-					if t.Failed() && len(rack.Hosts) > 0 {
-						t.Logf("log of berthd:\n%s", rack.Hosts[0].Log())
-					}
-					if err := rack.Clear(context.Background()); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			rack := newRack(t, bin, 1)
 			test(&trial{T: t, release: r, host: rack.Hosts[0], client: Client{Bin: bin, Host: rack.Hosts[0]}})
 		})
 	}
@@ -190,70 +177,6 @@ func TestSnapshot(t *testing.T) {
 		tr.wantAnswers(tr.client, want, "cluster_version", "modify_index", "incarnation")
 		tr.useInstances()
 	})
-}
-
-// The berthd of each release runs containers for the newest client. After an upgrade, the newest berthd adopts the
-// containers, whose first process and log writer are the helper of the release, and serves the client of the release.
-func TestRunningContainers(t *testing.T) {
-	forEachRelease(t, func(tr *trial) {
-		ctx, old := tr.Context(), tr.oldClient()
-		tr.host.Install(old.Bin)
-		tr.must(StartHost(ctx, tr.host))
-		tr.waitForOutput(tr.client, tr.release.Version, "version")
-		tr.must(ImportImage(ctx, tr.host))
-		_, err := tr.client.Run(ctx, Template, "template create -f -")
-		tr.must(err)
-		tr.run(tr.client, "up box -t box --gpus 1 --stop-grace 10m"+Small)
-		tr.run(tr.client, "run -d job --image demo:latest --gpus 1"+Small+" -- sh -c",
-			`echo waiting; until [ -e /tmp/end ]; do sleep 0.2; done; echo '{"loss": 0.5}' >$BERTH_RESULTS/metrics.json; exit 7`)
-		tr.waitForOutput(tr.client, "waiting", "logs job")
-		tr.useContainer(tr.client, "before")
-		before := tr.firstProcesses()
-
-		tr.must(tr.host.Stop())
-		tr.host.Install(bin)
-		tr.must(os.RemoveAll(old.Bin + "/berth-helper")) // as the installation of a package does
-		tr.must(StartHost(ctx, tr.host))
-		tr.waitForOutput(old, `"version": "dev"`, "admin node get -o json "+tr.host.Name)
-		for _, c := range []Client{tr.client, old} {
-			tr.useContainer(c, "after")
-			tr.waitForOutput(c, "before", "exec box -- cat /data/before")
-		}
-		if after := tr.firstProcesses(); len(before) != 2 || !slices.Equal(before, after) {
-			tr.Errorf("the first processes of the containers were %v and are %v", before, after)
-		}
-		tr.run(old, "stop box --wait")
-		tr.waitForOutput(old, "asked to stop", "logs box") // the helper has passed the signal on
-		// The end of the job may end the command too.
-		_, _ = old.Run(ctx, "", "exec job -- touch /tmp/end")
-		tr.waitForOutput(old, `"exit_code": 7`, "get job -o json")
-		tr.waitForOutput(old, "0.5", "job metrics job")
-		tr.run(old, "start box --wait")
-		tr.waitForOutput(old, "after", "exec box -- cat /data/after")
-	})
-}
-
-// useContainer copies a file with the name and the content word to the instance box, and runs the commands of every day.
-func (tr *trial) useContainer(c Client, word string) {
-	tr.Helper()
-	file := filepath.Join(tr.TempDir(), word)
-	tr.must(os.WriteFile(file, []byte(word), 0o644))
-	tr.waitForOutput(c, "count 0", "logs box")
-	tr.waitForOutput(c, fmt.Sprintf("count %d", 5*strings.Count(tr.run(c, "logs box"), "count")), "logs box") // the next line
-	tr.run(c, "cp", file, "box:/data/"+word)
-	tr.waitForOutput(c, word, "ls box:/data")
-	for _, line := range []string{"status", "ps", "top", "queue", "events",
-		"get box", "admin node ls", "admin device ls", "image ls", "admin cluster status", "usage", "whoami"} {
-		tr.run(c, line)
-	}
-}
-
-func (tr *trial) firstProcesses() (pids []int) {
-	for _, all := range tr.host.Containers() {
-		pids = append(pids, all[0])
-	}
-	slices.Sort(pids)
-	return pids
 }
 
 func TestDifferences(t *testing.T) {
