@@ -39,6 +39,8 @@ type Cluster struct {
 	openedAt time.Time
 	shutdown func() error // calls closeAll once
 
+	stopRequested atomic.Bool // Run's context was canceled, so closeAll takes a snapshot
+
 	// Open reads these fields from the data directory.
 	*keyring.Keyring
 	joinState    *savedJoinState // the contents of cluster.json
@@ -127,6 +129,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.tasks.Go(c.registerWhenReady)
 	c.tasks.Go(c.announceCommits)
 	c.tasks.Go(c.snapshotAfterPanics)
+	c.tasks.Go(c.snapshotNewVersions)
 	if cfg.Listen != "" {
 		c.tasks.Go(func() {
 			c.network.mesh.renewIdentity(c.ctx, &c.network.identity, cfg.Now, c.network.renewIdentity)
@@ -294,12 +297,13 @@ func (c *Cluster) observeNewEvents() error {
 // that the daemon must exit.
 //
 // Before it returns, Run rejects new commands, stops the leader's duties, stops Raft and closes the files, in that
-// order.
+// order. If ctx was canceled and nothing has failed, it takes a snapshot after Raft has stopped.
 func (c *Cluster) Run(ctx context.Context) error {
 	terms := newTermRunner(ctx, c.runTerm)
 	for done := false; !done; {
 		select {
 		case <-ctx.Done():
+			c.stopRequested.Store(true)
 			done = true
 		case <-c.fatal.Done():
 			done = true
@@ -341,7 +345,8 @@ func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
 	}
 }
 
-// Close stops Raft and closes the files. Run calls it before returning. All acknowledged writes are already on disk.
+// Close stops Raft and closes the files. Run calls it before returning. All acknowledged writes are already on disk, so
+// Close by itself takes no snapshot.
 func (c *Cluster) Close() error { return c.shutdown() }
 
 func (c *Cluster) closeAll() error {
@@ -351,8 +356,17 @@ func (c *Cluster) closeAll() error {
 		err = errors.Join(err, t.Close())
 	}
 
-	err = errors.Join(err, c.network.close(), c.stores.Close())
+	err = errors.Join(err, c.network.close())
 	c.fsm.digests.Stop()
+
+	// After a fatal error, the state may not be the one that the log gives.
+	if c.stopRequested.Load() && c.fatal.Get() == nil {
+		if err := c.snapshotAtStop(); err != nil {
+			c.log.Warn("failed to take a snapshot while stopping; the next start will replay the Raft log", "error", err)
+		}
+	}
+
+	err = errors.Join(err, c.stores.Close())
 	close(c.closed)
 	if err != nil {
 		return fmt.Errorf("close cluster: %w", err)

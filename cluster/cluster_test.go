@@ -51,7 +51,7 @@ func TestRestartKeepsState(t *testing.T) {
 			a.propose(createWorkspace(fmt.Sprintf("ws-%d", i)), admin)
 		}
 		want := bytesOf(t, a.cfg.Store)
-		a.stop()
+		a.kill()
 
 		b := start(t, Config{Dir: dir})
 		// Current waits until the log was read back.
@@ -100,7 +100,7 @@ func TestSnapshotAndLogTogetherGiveTheState(t *testing.T) {
 		}
 		a.propose(createWorkspace("ws-2"), admin)
 		want := bytesOf(t, a.cfg.Store)
-		a.stop()
+		a.kill()
 
 		store := state.New()
 		c, err := Open(Config{Dir: dir, NodeID: testNode, Store: store})
@@ -232,7 +232,7 @@ func TestLeaderWorkSeesEverythingCommitted(t *testing.T) {
 		a := start(t, Config{Dir: dir})
 		a.propose(initCluster(), system)
 		a.propose(createWorkspace("ws-1"), admin)
-		a.stop()
+		a.kill()
 
 		store := state.New()
 		saw := make(chan bool, 1)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,9 +24,21 @@ type fsm struct {
 	fatal   *fatalError
 	applied notifier         // notified after each batch
 	digests *digest.Digester // computes checksums of the state, which servers compare to detect divergence
+
+	// baseVersion is the cluster version of the latest snapshot that was restored. Without one, it's the version that
+	// the cluster was created with.
+	baseVersion atomic.Uint64
 }
 
 func (f *fsm) view() state.View { return f.store.View() }
+
+// clusterVersion returns the state's cluster version, or 0 if the cluster isn't initialized.
+func (f *fsm) clusterVersion() uint64 {
+	if cluster := f.view().Cluster(); cluster != nil {
+		return cluster.Version
+	}
+	return 0
+}
 
 // waitIndex waits until the state has reached index. It fails if ctx is canceled or stopping is closed first.
 func (f *fsm) waitIndex(ctx context.Context, index uint64, stopping <-chan struct{}) error {
@@ -91,6 +104,12 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 		return nil, err
 	}
 
+	// Apply the entry that creates the cluster on its own, since a later one in the batch may raise the version.
+	uninitialized := f.clusterVersion() == 0
+	if uninitialized {
+		entries = entries[:1]
+	}
+
 	digestDue := false
 	results, err := f.store.ApplyBatch(entries, func(entryTime time.Time) bool {
 		digestDue = f.digests.IsDue(entryTime)
@@ -101,6 +120,9 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 		return results, err
 	}
 
+	if uninitialized {
+		f.baseVersion.Store(f.clusterVersion())
+	}
 	if digestDue {
 		f.digests.Start(f.store)
 	}
@@ -118,6 +140,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state with a snapshot.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	err := f.store.Restore(r)
+	if err == nil {
+		f.baseVersion.Store(f.clusterVersion())
+	}
 	if isNewerData(err) {
 		// Retrying is useless, because the leader would keep sending the same snapshot.
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))

@@ -88,6 +88,15 @@ func (r *testServer) stop() {
 	}
 }
 
+// kill ends Run without the snapshot of a clean stop, so the next start replays the log.
+func (r *testServer) kill() {
+	r.t.Helper()
+	if err := r.Close(); err != nil {
+		r.t.Fatalf("Close: %v", err)
+	}
+	r.stop()
+}
+
 // withLeader repeats a request while the cluster has no leader: on a busy host, that can take longer than leaderTimeout.
 // A request to a server of another cluster isn't repeated: the error is also "unavailable", but is permanent.
 func withLeader(request func() error) (err error) {
@@ -116,7 +125,7 @@ func (r *testServer) propose(cmd state.Command, by state.Caller) (res state.Resu
 }
 
 func initCluster() *state.InitCluster {
-	return &state.InitCluster{ID: "cluster-1", Name: "test", Workspace: "ws-default"}
+	return &state.InitCluster{ID: "cluster-1", Name: "test", Workspace: "ws-default", Version: state.Version}
 }
 
 func createWorkspace(id string) *state.CreateWorkspace {

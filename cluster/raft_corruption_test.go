@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -38,7 +39,7 @@ func stopped(t *testing.T) (dir string, files map[string][]byte, want []byte, te
 		}
 	}
 	want, term = bytesOf(t, c.cfg.Store), c.Status().Term
-	c.stop()
+	c.kill()
 	files = map[string][]byte{}
 	err := filepath.WalkDir(filepath.Join(dir, "raft"), func(path string, d os.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() && d.Name() != ownerFile {
@@ -131,8 +132,7 @@ func openIntact(t *testing.T, what, dir string, want []byte, term uint64) error 
 	go func() { ended <- c.Run(ctx) }()
 	select {
 	case <-c.Ready():
-		cancel()
-		err = <-ended
+		err = errors.Join(c.Close(), <-ended) // without a new snapshot, which the next start would use
 	case err = <-ended:
 	}
 	if err != nil {

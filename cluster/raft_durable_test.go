@@ -107,7 +107,7 @@ func writtenLog(t *testing.T) (dir string, want []byte) {
 	}
 	wg.Wait()
 	want = bytesOf(t, c.cfg.Store)
-	c.stop()
+	c.kill()
 	return dir, want
 }
 
@@ -194,8 +194,7 @@ func checkRefusedOrIntact(t *testing.T, name, dir string, content, want []byte) 
 	go func() { ended <- c.Run(ctx) }()
 	select {
 	case <-c.Ready():
-		cancel()
-		err = <-ended
+		err = errors.Join(c.Close(), <-ended) // without a snapshot, which would hide damage in the next log
 	case err = <-ended:
 	}
 	if err != nil {

@@ -14,13 +14,25 @@ type raftHistory struct {
 	// index and term identify the last entry. They're zero if there's neither a snapshot nor a log.
 	index, term uint64
 
-	configuration raft.Configuration // the latest list of servers
+	configuration      raft.Configuration // the latest list of servers
+	configurationIndex uint64             // the entry that set configuration
 }
 
 // readRaftHistory reads a server's stored history without starting Raft. It passes the latest snapshot to restore, and
 // then each later command in the log to apply.
 func readRaftHistory(
 	stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error,
+) (raftHistory, error) {
+	last, err := stores.LastIndex()
+	if err != nil {
+		return raftHistory{}, err
+	}
+	return readRaftHistoryUntil(stores, last, restore, apply)
+}
+
+// readRaftHistoryUntil is like readRaftHistory, but reads no log entries after the one at index last.
+func readRaftHistoryUntil(
+	stores *raftstore.Store, last uint64, restore func(io.Reader) error, apply func(*raft.Log) error,
 ) (raftHistory, error) {
 	var history raftHistory
 	snapshots, err := stores.Snapshots().List()
@@ -38,12 +50,12 @@ func readRaftHistory(
 		if err := restore(file); err != nil {
 			return history, raftstore.Untrusted(err)
 		}
-		history = raftHistory{index: meta.Index, term: meta.Term, configuration: meta.Configuration}
-	}
-
-	last, err := stores.LastIndex()
-	if err != nil {
-		return history, err
+		history = raftHistory{
+			index:              meta.Index,
+			term:               meta.Term,
+			configuration:      meta.Configuration,
+			configurationIndex: meta.ConfigurationIndex,
+		}
 	}
 
 	for history.index < last {
@@ -61,6 +73,7 @@ func readRaftHistory(
 			}
 		case raft.LogConfiguration:
 			history.configuration = raft.DecodeConfiguration(entry.Data)
+			history.configurationIndex = entry.Index
 		}
 	}
 	return history, nil

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -154,30 +153,24 @@ func (r *Recovery) Recover(now time.Time) error {
 		}
 	}
 
-	// Write the state as a snapshot whose Raft configuration lists only this server.
-	conf := Config{NodeID: r.NodeID, Log: r.log}.withDefaults().raftConfig(nil)
-	conf.LocalID = r.RaftID
-	err = raftstore.RecoverFaults(func() error {
-		return raft.RecoverCluster(conf, recoveredFSM{r.store}, r.stores, r.stores, r.stores.Snapshots(), transport,
-			raft.Configuration{Servers: []raft.Server{self}})
-	})
-	if err != nil {
+	// Write the state as a snapshot whose Raft configuration lists only this server. It gets the index after the log's
+	// last, because the snapshot of a clean stop may have the last. Raft orders snapshots with the same index by the
+	// wall clock, which may have been set back since.
+	recovered := raftHistory{
+		index:              r.Index + 1,
+		term:               r.Term,
+		configuration:      raft.Configuration{Servers: []raft.Server{self}},
+		configurationIndex: r.Index + 1,
+	}
+	if err := writeSnapshot(context.Background(), r.stores, recovered, transport, r.store.Snapshot()); err != nil {
 		return fmt.Errorf("make this server the only voter: %w", err)
 	}
+
+	// Servers that join later must get the snapshot, because the log doesn't contain the recovery.
+	if err := r.stores.Compact(recovered.index, 0); err != nil {
+		return fmt.Errorf("delete the old Raft log: %w", err)
+	}
 	return nil
-}
-
-// recoveredFSM lets raft.RecoverCluster snapshot the state that Recovery.load has already built. It discards the
-// snapshot and entries that RecoverCluster replays. load applies them instead, because RecoverCluster ignores errors
-// from applying an entry.
-type recoveredFSM struct{ store *state.Store }
-
-func (recoveredFSM) Apply(*raft.Log) any { return nil }
-
-func (recoveredFSM) Restore(r io.ReadCloser) error { return r.Close() }
-
-func (r recoveredFSM) Snapshot() (raft.FSMSnapshot, error) {
-	return fsmSnapshot{Snapshot: r.store.Snapshot()}, nil
 }
 
 // recoveryContactTimeout is how long CheckOthersStopped waits for the other servers to answer.

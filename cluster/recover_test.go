@@ -45,7 +45,7 @@ func TestRecoverFromOneServer(t *testing.T) {
 			}
 			want := c.View()
 			for _, one := range all {
-				one.stop()
+				one.kill()
 			}
 			r := openRecovery(t, c.cfg.Dir, c.cfg.NodeID)
 			if r.IsOnlyVoter() || len(r.Voters) != 3 || r.Index < want.LogIndex() || r.View.Workspace("ws-19") == nil {

@@ -281,7 +281,7 @@ func TestRejoinNeedsMajority(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			_, err := Rejoin(ctx, j)
-			if err == nil || !strings.Contains(err.Error(), "Start berthd on "+cfgA.Listen) || !strings.Contains(err.Error(), "berthd recover on "+cfgC.Name) {
+			if err == nil || !strings.Contains(err.Error(), "Start berthd on "+cfgA.Name) || !strings.Contains(err.Error(), "berthd recover on "+cfgC.Name) {
 				t.Errorf("without a majority: %v", err)
 			}
 		}

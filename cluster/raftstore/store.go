@@ -237,6 +237,28 @@ func (s *Store) DeleteRange(from, to uint64) error {
 	return s.write("truncate", func() error { return s.log.DeleteRange(from, to) })
 }
 
+// Compact deletes the log entries that the snapshot at snapshotIndex contains, except for those among the last trailing
+// entries of the log. It's for snapshots that Raft didn't take itself.
+func (s *Store) Compact(snapshotIndex, trailing uint64) error {
+	first, err := s.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := s.LastIndex()
+	if err != nil {
+		return err
+	}
+	if last <= trailing {
+		return nil
+	}
+
+	end := min(snapshotIndex, last-trailing)
+	if end < first {
+		return nil
+	}
+	return s.DeleteRange(first, end)
+}
+
 // Set writes a value, such as Raft's vote.
 func (s *Store) Set(key, value []byte) error {
 	return s.write("write", func() error { return s.log.Set(key, value) })
