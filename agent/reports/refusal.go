@@ -92,13 +92,6 @@ func replaceRefused(report model.Report) []model.Report {
 		if h.Message != "" {
 			short.Text = message.New(placeholder)
 		}
-
-		if reflect.DeepEqual(short, h) {
-			// The change was rejected even without details. The server may be too old to recognize its Severity or
-			// Repair, so drop those too.
-			short.Severity = ""
-			short.Repair = ""
-		}
 		stripped.Health = append(stripped.Health, short)
 	}
 

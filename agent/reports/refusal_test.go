@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -44,6 +45,7 @@ func (c *pickyCluster) send(_ context.Context, report model.Report) error {
 func TestRefusedReport(t *testing.T) {
 	end := model.RunReport{Run: "a", Phase: model.PhaseSucceeded, LivedMS: 40_000}
 	badEnd := model.RunReport{Run: "b", Phase: model.PhaseFailed, LivedMS: 7, UnreachableRanks: []int{-1}}
+	badHealth := model.DeviceHealth{Device: "GPU-1", Health: gpu.Unhealthy, Text: message.Plain(strings.Repeat("x", 1<<20))}
 	synctest.Test(t, func(t *testing.T) {
 		q, c := New(), &pickyCluster{t: t}
 		go q.Run(t.Context(), c.send)
@@ -55,7 +57,7 @@ func TestRefusedReport(t *testing.T) {
 			}
 		}
 		add(model.Report{Ready: &model.Readiness{Ready: true}}, true)
-		add(model.Report{Runs: []model.RunReport{badEnd}, Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: "new"}},
+		add(model.Report{Runs: []model.RunReport{badEnd}, Health: []model.DeviceHealth{badHealth},
 			Volumes: []model.VolumeReport{{IdleMiB: -1}}}, true)
 		add(model.Report{Devices: &gpu.Inventory{Devices: []gpu.Info{{MemoryMiB: -1}}},
 			Runs: []model.RunReport{end}, Released: []model.DeviceRelease{{Run: "a"}}}, false)
@@ -73,6 +75,9 @@ func TestRefusedHealthKeepsItsSeverity(t *testing.T) {
 	parts := replaceRefused(model.Report{
 		Health: []model.DeviceHealth{{Device: "GPU-1", Health: gpu.Unhealthy, Severity: gpu.Broken, Text: message.New("refused")}}})
 	if len(parts) != 1 || parts[0].Health[0].Severity != gpu.Broken || parts[0].Health[0].Message == "refused" {
-		t.Errorf("the replacement is %+v", parts)
+		t.Fatalf("the replacement is %+v", parts)
+	}
+	if again := replaceRefused(parts[0]); len(again) > 0 {
+		t.Errorf("the replacement is itself replaced by %+v", again)
 	}
 }

@@ -27,9 +27,6 @@ type UnknownError struct {
 	// Fields lists the paths of the fields and query parameters that are unknown or have an unknown value.
 	// It's empty if the route itself is unknown.
 	Fields []string
-
-	// Values is the subset of Fields where the daemon recognizes the field but not its value.
-	Values []string
 }
 
 func (e *UnknownError) Error() string { return e.Err.Error() }
@@ -169,7 +166,7 @@ func decodeProblem(res *http.Response) error {
 	problem.Message = problem.Detail // Message is a field of the embedded Text
 	e := &model.Error{Code: problem.Code, Text: problem.Text, Fields: problem.Fields}
 	if unknown := problem.Unknown; unknown != nil {
-		return &UnknownError{Err: e, Version: unknown.Version, Fields: unknown.Fields, Values: unknown.Values}
+		return &UnknownError{Err: e, Version: unknown.Version, Fields: unknown.Fields}
 	}
 	return e
 }

@@ -24,7 +24,7 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 		path:   "/local/runs",
 		atRoot: true,
 	})
-	if model.CodeOf(err) == model.CodeNotFound { // the demo and older versions of berthd don't have this route
+	if model.CodeOf(err) == model.CodeNotFound { // the demo doesn't have this route
 		return model.LocalView{}, nil
 	}
 	if err != nil {

@@ -57,7 +57,7 @@ func (a *API) serveWorker() {
 var localPaths = map[string]bool{"/livez": true, "/readyz": true, "/version": true, "/metrics": true}
 
 // errNotAPI means that a response lacks the request ID that all API responses have.
-var errNotAPI = errors.New("the server's API isn't ready, or the server runs an older version")
+var errNotAPI = errors.New("the server's API isn't ready")
 
 // maxForwarded is the maximum number of requests that a worker forwards at once. The worker's multiplexed connection to
 // a server allows twice as many streams, so the worker's own requests never have to wait.

@@ -90,8 +90,8 @@ func (a *App) runRoot(ctx context.Context) error {
 	}
 
 	ctx = context.WithValue(ctx, rootKey{}, a.root)
-	executed, err := a.root.ExecuteContextC(ctx)
-	return explainOlderDaemon(executed, err)
+	err := a.root.ExecuteContext(ctx)
+	return explainVersionMismatch(err, a.root.Version)
 }
 
 // checkCommandLine runs before every command. It validates the arguments and flags, and sets a.nameArgs.
