@@ -10,7 +10,7 @@
 # Windows.
 #
 # "make install" passes a PACKAGE, a .deb or .rpm file. It's always installed, because builds of a checkout with
-# uncommitted changes all have the same version.
+# uncommitted changes all have the same version, and a later commit's hash may sort below an earlier one's.
 set -eu
 
 fail() {

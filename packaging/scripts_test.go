@@ -243,6 +243,12 @@ func TestInstallScript(t *testing.T) {
 			s.record(host.query, "echo "+host.installed+"1.1.0")
 			install("installed berth 1.2.0", true)
 			s.wantCalls(`update`, host.installer, "/"+host.file)
+			if host.installer == "apt-get" {
+				// The version of a later commit can be lower, since it's a hash. dnf downgrades without being told to.
+				s.record(host.query, "echo "+host.installed+"1.3.0")
+				install("installed berth 1.2.0", true)
+				s.wantCalls(`update`, "--allow-downgrades")
+			}
 			s.record(host.installer, "echo no space; exit 1")
 			install("no space", false)
 			s.wantCalls(`remove berth`, host.installer)
