@@ -65,7 +65,7 @@ func TestMacOS(t *testing.T) {
 	// The guide has the command that make prints.
 	out, _ := exec.Command("make", "-C", dir, "demo").CombinedOutput() // checked above
 	guide := strings.Join(strings.Fields(readFile(t, "../docs/getting-started/try.md")), " ")
-	command := regexp.MustCompile(`(?s)docker run .*?\n\n`).FindString(string(out))
+	command := regexp.MustCompile(`(?s)docker build .*?\n\n`).FindString(string(out))
 	if command == "" || !strings.Contains(guide, strings.Join(strings.Fields(command), " ")) {
 		t.Errorf("the guide doesn't have the command %q", command)
 	}

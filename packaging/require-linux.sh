@@ -10,7 +10,8 @@ berth: make ${*:-build} needs Linux, and this is $system. Use a Debian 12 or 13 
 
 To see the web UI's demo here, run it in Docker and open the URL that it prints:
 
-    docker run --rm -it -p 127.0.0.1:7190:7190 -v "\$PWD":/src:ro golang:1.26 \\
+    docker build -t berth-build - <packaging/Dockerfile
+    docker run --rm -it -p 127.0.0.1:7190:7190 -v "\$PWD":/src:ro berth-build \\
         sh -c 'cp -R /src /berth && make -C /berth demo DEMO_LISTEN=0.0.0.0:7190'
 
 To build only the berth CLI: go build -o bin/ ./cmd/berth
