@@ -42,6 +42,12 @@ export CGO_CFLAGS := -O2 -g -Wno-deprecated-declarations
 export CGO_LDFLAGS := -O2 -g -Wl,-z,lazy
 GOLANGCI_VERSION := v2.16.0
 GOLANGCI := build/tools/golangci-lint-$(GOLANGCI_VERSION)
+OXLINT_VERSION := 1.101.0
+TSGOLINT_VERSION := 7.1.2003
+OXLINT_DIR := build/tools/oxlint-$(OXLINT_VERSION)-$(TSGOLINT_VERSION)
+OXLINT := $(OXLINT_DIR)/node_modules/.bin/oxlint
+# Code that's older than this commit isn't linted.
+LINT_BASE := 1e3de0fb4
 NFPM_VERSION := v2.45.0
 NFPM := build/tools/nfpm-$(NFPM_VERSION)
 
@@ -206,9 +212,9 @@ jupyter-image: prepare-image ## build build/jupyter.tar, a Jupyter image made fr
 python-image: prepare-image ## build build/python.tar, an image with pip, uv, Poetry, conda, pixi and an offline package index
 	go run ./test/tools/jupyter-image -python -o build/python.tar
 
-lint: prepare-build ## run golangci-lint (or go vet and gofmt when offline, unless CI is set)
-	@if $(MAKE) --no-print-directory $(GOLANGCI); then $(GOLANGCI) run ./...; \
-	else echo "lint: golangci-lint $(GOLANGCI_VERSION) can't be downloaded"; test -z "$${CI:-}" && go vet ./... && test -z "$$(gofmt -l . | tee /dev/stderr)"; fi
+# The TypeScript linter needs the types that the web UI's build generates.
+lint: prepare-lint web/dist/index.html $(GOLANGCI) $(OXLINT) ## lint the Go, TypeScript and shell code that's new since LINT_BASE
+	@$(GO_ENV) PATH="$(CURDIR)/$(dir $(OXLINT)):$$PATH" bash test/tools/lint.sh $(LINT_BASE) $(GOLANGCI) $(OXLINT)
 
 fmt: ## format the Go code
 	go fmt ./...
@@ -228,6 +234,11 @@ prepare-%:
 $(GOLANGCI):
 	GOBIN="$(CURDIR)/build/tools/new" $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv build/tools/new/golangci-lint $@
+
+# oxlint isn't in web/package.json, because every build would then download it. tsgolint runs its type-aware rules.
+$(OXLINT):
+	npm install --prefix $(OXLINT_DIR) --include=optional --ignore-scripts --no-audit --no-fund --loglevel=error \
+	  oxlint@$(OXLINT_VERSION) oxlint-tsgolint@$(TSGOLINT_VERSION)
 
 $(NFPM):
 	GOBIN="$(CURDIR)/build/tools/new" $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)

@@ -6,7 +6,8 @@
 # The first argument is the purpose. The rest are make targets, used in messages.
 #
 #   build      Go, a C compiler, because berthd calls the GPU driver's library, and Node.js for the web UI
-#   runtime    + libseccomp for runc
+#   lint       the same as build, git and ShellCheck
+#   runtime    the same as build, and libseccomp for runc
 #   install    the same as runtime, and dpkg or rpm. It installs missing packages with sudo
 #   run        + root, git, curl, jq, iptables, nftables, iproute2, e2fsprogs, a static busybox
 #   test       + ssh, xz
@@ -82,14 +83,18 @@ check_space() {
 	require_space $checkout_mib "$PWD" "the build"
 	require_space 1024 "$(go env GOCACHE)" "Go's build cache"
 	require_space 1024 "${GOTMPDIR:-${TMPDIR:-/tmp}}" "Go's temporary files"
-	[[ $purpose == @(build|runtime|install|release) ]] || require_space $containers_mib /tmp "containers and their volumes"
+	[[ $purpose == @(build|lint|runtime|install|release) ]] || require_space $containers_mib /tmp "containers and their volumes"
 }
 
 # missing_compiler and missing_packages print the packages of missing programs.
 missing_compiler() {
 	command -v gcc >/dev/null || echo gcc
 	[[ -e /usr/include/stdlib.h ]] || echo libc6-dev
-	[[ $purpose != build ]] || return 0
+	if [[ $purpose == lint ]]; then
+		command -v git >/dev/null || echo git
+		command -v shellcheck >/dev/null || echo shellcheck
+	fi
+	[[ $purpose != @(build|lint) ]] || return 0
 	[[ -e /usr/include/seccomp.h ]] || echo libseccomp-dev
 	command -v pkg-config >/dev/null || echo pkg-config
 	[[ $purpose == release ]] || return 0
@@ -179,7 +184,7 @@ check_compiler() {
 
 # rpm_names translates the Debian names from missing_compiler to those of Fedora, RHEL and Rocky Linux.
 rpm_names() {
-	sed 's/^libc6-dev$/glibc-devel/; s/^libseccomp-dev$/libseccomp-devel/; s/^pkg-config$/pkgconf-pkg-config/'
+	sed 's/^libc6-dev$/glibc-devel/; s/^libseccomp-dev$/libseccomp-devel/; s/^pkg-config$/pkgconf-pkg-config/; s/^shellcheck$/ShellCheck/'
 }
 
 dnf_install() {
@@ -276,7 +281,7 @@ apt_install() {
 
 main() {
 	case $purpose in
-	build | runtime | install | release)
+	build | lint | runtime | install | release)
 		check_go
 		check_owner
 		check_space
@@ -304,7 +309,7 @@ main() {
 		[[ $purpose != full ]] || command -v micromamba >/dev/null || # Debian 12 has no such package
 			echo "berth: tests that use conda-forge packages require micromamba in PATH (see mamba.readthedocs.io)"
 		;;
-	*) fail "usage: prepare.sh build|runtime|install|run|test|gate|full|bench|image|vm|emulation|release [TARGET…]" ;;
+	*) fail "usage: prepare.sh build|lint|runtime|install|run|test|gate|full|bench|image|vm|emulation|release [TARGET…]" ;;
 	esac
 }
 

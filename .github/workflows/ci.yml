@@ -15,21 +15,6 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  lint:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: go.mod
-      - uses: actions/setup-node@v6
-        with:
-          node-version-file: web/package.json
-      - run: make lint
-
   # Runs directly on the VM, because the tests create cgroups, loop devices and overlay mounts.
   gate:
     runs-on: ubuntu-24.04
@@ -37,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build past releases from their commits
+          fetch-depth: 0 # the upgrade tests and the linters need earlier commits
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

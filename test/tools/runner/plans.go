@@ -65,6 +65,7 @@ func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.ImportPath}}/*.go' ./... | sed 's,^berth/,,')) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("env $GO_ENV go vet ./..."),
+	script("make lint"),
 	tests(batch{name: "simrack-race", selects: isSmallRack, flags: gateBatch(gate).flags, race: true}),
 	tests(gateBatch(gate)),
 	script("make cluster-demo"),
@@ -178,7 +179,7 @@ var areas = []area{
 			packagesAtOnce: 7,
 		}),
 	}},
-	{name: "race", before: []step{script("make lint"), jupyterImage}, after: []step{
+	{name: "race", before: []step{jupyterImage}, after: []step{
 		tests(batch{
 			name:           "race",
 			selects:        isForRaceDetector,
