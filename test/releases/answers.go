@@ -80,7 +80,7 @@ func (r Release) Answers() (answers []Answer, err error) {
 }
 
 // Differences describes what later answers to the same commands lack or say differently. Later answers may have more
-// fields. The fields with the names in ignored may differ.
+// fields, and may word the proseFields differently. The fields with the names in ignored may differ in any way.
 func Differences(earlier, later []Answer, ignored ...string) (found []string) {
 	c := comparison{ignored}
 	for i, was := range earlier {
@@ -97,6 +97,16 @@ func Differences(earlier, later []Answer, ignored ...string) (found []string) {
 	return found
 }
 
+// proseFields names the JSON fields whose text berth words for people. Text that a user wrote, such as a description,
+// doesn't belong here.
+var proseFields = []string{"message", "stop_message", "cause", "advice"}
+
+// isReworded reports whether a field is prose that still says something.
+func isReworded(key string, now any) bool {
+	text, _ := now.(string)
+	return slices.Contains(proseFields, key) && text != ""
+}
+
 type comparison struct{ ignored []string }
 
 func (c comparison) compare(path string, was, now any) (found []string) {
@@ -104,7 +114,7 @@ func (c comparison) compare(path string, was, now any) (found []string) {
 	case map[string]any:
 		if now, ok := now.(map[string]any); ok {
 			for _, key := range slices.Sorted(maps.Keys(was)) {
-				if !slices.Contains(c.ignored, key) {
+				if !slices.Contains(c.ignored, key) && !isReworded(key, now[key]) {
 					found = append(found, c.compare(path+"."+key, was[key], now[key])...)
 				}
 			}

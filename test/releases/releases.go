@@ -1,6 +1,6 @@
 // Package releases gives tests access to past berth releases. "make keep-release" writes one directory per release in
 // testdata, with the commit, a data directory, a snapshot, and that release's responses for the data. Binaries are
-// built from the commit. Until a release is recorded, the current source stands in for one.
+// built from the commit.
 package releases
 
 import (
@@ -25,10 +25,7 @@ const (
 	AnswersFile  = "answers.json" // Answers about the data
 )
 
-// StandIn is the version under which the present source stands in for a release.
-const StandIn = "v0.0.0"
-
-// Release is a former release, or the stand-in.
+// Release is a former release.
 type Release struct {
 	Version        string    `json:"version"` // such as v0.1.0
 	Commit         string    `json:"commit"`
@@ -36,7 +33,7 @@ type Release struct {
 	RecordedAt     time.Time `json:"recorded_at"` // just after the last write to the data
 	APIKey         string    `json:"api_key"`     // of User, in the data
 
-	Dir    string `json:"-"` // has the files of the release; the stand-in has none before Record
+	Dir    string `json:"-"` // has the files of the release
 	module string // root folder of the present source
 }
 
@@ -47,21 +44,7 @@ func New(version string) (Release, error) {
 	return Release{Version: version, ClusterVersion: gate.Version, Dir: dir, module: module}, err
 }
 
-// Record returns the stand-in with a recording of its data, which the program of "make keep-release" writes to dir.
-func Record(ctx context.Context, dir string) (Release, error) {
-	r, err := New(StandIn)
-	if err != nil {
-		return r, err
-	}
-	if out, err := r.shell(ctx, `go run -exec 'bash test/releases/keep/otherboot.sh' ./test/releases/keep -stand-in "$1"`, dir); err != nil {
-		return r, fmt.Errorf("record the present source: %w\n%s", err, out)
-	}
-	r.Dir = dir
-	err = readJSON(filepath.Join(dir, ReleaseFile), &r)
-	return r, err
-}
-
-// All returns the kept releases in the order in which they were recorded, or else the stand-in.
+// All returns the kept releases in the order in which they were recorded. There is at least one.
 func All() ([]Release, error) {
 	blank, err := New("*")
 	if err != nil {
@@ -72,8 +55,7 @@ func All() ([]Release, error) {
 		return nil, err
 	}
 	if len(dirs) == 0 {
-		standIn, err := New(StandIn)
-		return []Release{standIn}, err
+		return nil, fmt.Errorf("no release is recorded in %s", filepath.Dir(blank.Dir))
 	}
 	all := slices.Repeat([]Release{blank}, len(dirs))
 	for i, dir := range dirs {
@@ -96,11 +78,7 @@ func Latest() (Release, error) {
 }
 
 // Source returns a folder below build with the source of the release, and unpacks the source at the first call.
-// For the stand-in, it returns the present source.
 func (r Release) Source(ctx context.Context) (string, error) {
-	if r.Version == StandIn {
-		return r.module, nil
-	}
 	dir := filepath.Join(r.module, "build", "releases", r.Commit)
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
@@ -142,13 +120,6 @@ func (r Release) Package(ctx context.Context) (string, error) {
 	source, err := r.Source(ctx)
 	if err != nil {
 		return "", err
-	}
-	if r.Version == StandIn { // in a new copy, because make would replace the present programs and packages
-		source = filepath.Join(r.module, "build", "releases", StandIn)
-		const copySource = `rm -rf "$1"; mkdir -p "$1"; tar -c --exclude=./.git --exclude=./bin --exclude=./build . | tar -x -C "$1"`
-		if out, err := r.shell(ctx, copySource, source); err != nil {
-			return "", fmt.Errorf("copy the source: %w: %s", err, out)
-		}
 	}
 	deb := filepath.Join(source, "build", "berth_"+r.Version[len("v"):]+"_amd64.deb")
 	if _, err := os.Stat(deb); err == nil {

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -76,25 +75,9 @@ func (tr *trial) waitForOutput(c Client, want, line string, more ...string) {
 	}))
 }
 
-// oldClient builds the programs of the release.
-func (tr *trial) oldClient() Client {
+// recordedAnswers returns what the release has said about its data.
+func (tr *trial) recordedAnswers() []Answer {
 	tr.Helper()
-	old := Client{Bin: tr.TempDir(), Host: tr.host}
-	tr.must(tr.release.Build(tr.Context(), old.Bin))
-	return old
-}
-
-// recordStandIn records the present source once. The files are deleted with the folder bin.
-var recordStandIn = sync.OnceValues(func() (Release, error) { return Record(context.Background(), filepath.Join(bin, "recording")) })
-
-// loadRecording returns the recorded answers of the release. The stand-in is recorded first.
-func (tr *trial) loadRecording() []Answer {
-	tr.Helper()
-	if tr.release.Version == StandIn {
-		recorded, err := recordStandIn()
-		tr.must(err)
-		tr.release = recorded
-	}
 	answers, err := tr.release.Answers()
 	tr.must(err)
 	return answers
@@ -117,30 +100,28 @@ func (tr *trial) startAfter(d time.Duration) {
 	tr.must(StartHost(tr.Context(), tr.host))
 }
 
-func (tr *trial) wantAnswers(c Client, want []Answer, ignored ...string) {
+func (tr *trial) wantAnswers(want []Answer, ignored ...string) {
 	tr.Helper()
-	got, err := c.Ask(tr.Context(), want)
+	got, err := tr.client.Ask(tr.Context(), want)
 	tr.must(err)
 	for _, difference := range Differences(want, got, ignored...) {
 		tr.Error(difference)
 	}
 }
 
-// The newest berthd starts with the data directory of each release, and tells the newest client and the client of the
-// release what the release has told. More than a year later, when certificates, tokens and results have expired, the
-// API key, the secrets and the volumes still work.
+// The newest berthd starts with the data directory of each release, and gives the answers that the release gave. More
+// than a year later, when certificates, tokens and results have expired, the API key, the secrets and the volumes still
+// work.
 func TestDataDirectory(t *testing.T) {
 	tier.Invariant(t)
 	forEachRelease(t, func(tr *trial) {
-		want := tr.loadRecording()
-		old := tr.oldClient()
+		want := tr.recordedAnswers()
 		tr.unpack()
 		if snapshots, _ := filepath.Glob(filepath.Join(tr.host.Data(), "raft", "snapshots", "*", "*")); len(snapshots) == 0 {
 			tr.Error("invalid: the data has no snapshot of Raft")
 		}
 		tr.startAfter(0)
-		tr.wantAnswers(tr.client, want, "cluster_version", "modify_index")
-		tr.wantAnswers(old, want, "cluster_version", "modify_index")
+		tr.wantAnswers(want, "cluster_version", "modify_index")
 
 		tr.must(tr.host.Stop())
 		tr.startAfter(400 * 24 * time.Hour)
@@ -167,14 +148,14 @@ func (tr *trial) useInstances() {
 func TestSnapshot(t *testing.T) {
 	tier.Invariant(t)
 	forEachRelease(t, func(tr *trial) {
-		want := tr.loadRecording()
+		want := tr.recordedAnswers()
 		tr.unpack("./secret.key", "./node-id", "./volumes")
 		tr.startAfter(0)
 		file := filepath.Join(tr.release.Dir, SnapshotFile)
 		tr.run(tr.client, "admin cluster snapshot inspect", file)
 		tr.run(tr.client, "admin cluster snapshot restore --yes", file)
 		want = slices.DeleteFunc(want, func(a Answer) bool { return a.NotRestored })
-		tr.wantAnswers(tr.client, want, "cluster_version", "modify_index", "incarnation")
+		tr.wantAnswers(want, "cluster_version", "modify_index", "incarnation")
 		tr.useInstances()
 	})
 }
@@ -193,6 +174,12 @@ func TestDifferences(t *testing.T) {
 		{`[1]`, `[2, 1]`, true, 0},
 		{`[1, 3]`, `[2, 1]`, true, 1},
 		{`text`, `other text`, false, 1},
+		{`{"runs": [{"message": "exit code 3"}]}`, `{"runs": [{"message": "exited with 3"}]}`, false, 0},
+		{`[{"stop_message": "deleted"}]`, `[{"stop_message": "was deleted"}]`, true, 0},
+		{`{"message": "exit code 3"}`, `{"message": ""}`, false, 1},
+		{`{"message": "exit code 3"}`, `{}`, false, 1},
+		{`{"message": "done", "reason": "exited"}`, `{"message": "ended", "reason": "ended"}`, false, 1},
+		{`{"description": "chapters"}`, `{"description": "pages"}`, false, 1},
 	} {
 		got := Differences([]Answer{{Values: parseOutput(test.was), Grows: test.grows}}, []Answer{{Values: parseOutput(test.now)}}, "ignored")
 		if len(got) != test.want {

@@ -7,34 +7,32 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
-	"berth/cluster"
 	"berth/test/releases"
 	"berth/test/support/hosts"
 )
 
 func main() {
-	standInDir := flag.String("stand-in", "", "record the working tree in this `folder`, as the stand-in for a release")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := keepRelease(ctx, flag.Arg(0), *standInDir); err != nil {
+	if err := keepRelease(ctx, flag.Arg(0)); err != nil {
 		fmt.Fprintln(os.Stderr, "keep-release:", err)
 		os.Exit(1)
 	}
 }
 
-func keepRelease(ctx context.Context, version, standInDir string) error {
-	r, err := newRelease(ctx, version, standInDir)
+func keepRelease(ctx context.Context, version string) error {
+	r, err := newRelease(ctx, version)
 	if err != nil {
 		return err
 	}
@@ -57,25 +55,20 @@ func keepRelease(ctx context.Context, version, standInDir string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.CopyFS(r.Dir, os.DirFS(files)); err != nil || standInDir != "" {
+	if err := os.CopyFS(r.Dir, os.DirFS(files)); err != nil {
 		return err
 	}
 	fmt.Printf("%s is commit %s. Commit the new files, and never rewrite the history up to that commit.\n", version, r.Commit)
 	return nil
 }
 
-// newRelease checks that the working tree can be kept as a release. The stand-in needs no commit.
-func newRelease(ctx context.Context, version, standInDir string) (releases.Release, error) {
-	if standInDir != "" {
-		r, err := releases.New(releases.StandIn)
-		r.Dir = standInDir
-		return r, err
-	}
+// newRelease checks that the working tree can be kept as a release.
+func newRelease(ctx context.Context, version string) (releases.Release, error) {
 	r, err := releases.New(version)
 	if err != nil {
 		return r, err
 	}
-	if !regexp.MustCompile(`^v\d+\.\d+\.\d+$`).MatchString(version) || version == releases.StandIn {
+	if !regexp.MustCompile(`^v\d+\.\d+\.\d+$`).MatchString(version) {
 		return r, fmt.Errorf("%q isn't a version: run make keep-release RELEASE=v1.2.3", version)
 	}
 	if _, err := os.Stat(r.Dir); err == nil {
@@ -95,8 +88,8 @@ func record(ctx context.Context, r *releases.Release, c releases.Client, dir str
 	s.do(func() error { return releases.ImportImage(ctx, h) })
 	s.fillCluster()
 	s.fillWorkspace(releases.Workspaces[0])
-	s.do(h.Stop)
-	s.do(func() error { return compactLog(h.Data()) })
+	s.do(h.Stop) // writes a Raft snapshot
+	snapshots := raftSnapshots(h)
 	s.do(func() error { return releases.StartHost(ctx, h) })
 	s.fillWorkspace(releases.Workspaces[1])
 	r.APIKey = s.run("key create laptop --all --user " + releases.User)
@@ -105,9 +98,16 @@ func record(ctx context.Context, r *releases.Release, c releases.Client, dir str
 		return fmt.Errorf("%w\nlog of berthd:\n%s", s.err, h.Log())
 	}
 	answers, err := saveSnapshot(ctx, c, filepath.Join(dir, releases.SnapshotFile))
-	if err = errors.Join(err, h.Stop()); err != nil {
+	if err != nil {
 		return err
 	}
+
+	// A clean stop would write another snapshot, and leave no log for later versions to replay.
+	h.Kill()
+	if final := raftSnapshots(h); len(snapshots) == 0 || !slices.Equal(final, snapshots) {
+		return fmt.Errorf("the data needs a Raft snapshot and a log after it, but the snapshots were %q and are %q", snapshots, final)
+	}
+
 	for _, a := range answers {
 		if len(a.Values) == 0 {
 			return fmt.Errorf("berth %s prints nothing, so the data proves nothing about the command", a.Command)
@@ -144,15 +144,10 @@ func saveSnapshot(ctx context.Context, c releases.Client, file string) ([]releas
 	return nil, fmt.Errorf("the cluster keeps changing:\n%s", strings.Join(changes, "\n"))
 }
 
-// compactLog replaces the log in a data directory by a snapshot of Raft. berthd writes its first snapshot only after
-// thousands of entries.
-func compactLog(dir string) error {
-	recovery, err := cluster.OpenRecovery(dir, "", slog.New(slog.DiscardHandler))
-	if err != nil {
-		return err
-	}
-	recovery.Voters = nil // Recover refuses the only voter, which needs no recovery
-	return errors.Join(recovery.Recover(time.Now()), recovery.Close())
+// raftSnapshots lists the Raft snapshots in a host's data directory.
+func raftSnapshots(h *hosts.Host) []string {
+	names, _ := filepath.Glob(filepath.Join(h.Data(), "raft", "snapshots", "*")) // the pattern is valid
+	return names
 }
 
 func output(ctx context.Context, args ...string) (string, error) {
