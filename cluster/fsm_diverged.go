@@ -12,9 +12,10 @@ import (
 	"berth/model"
 )
 
-// All servers apply the same log, so their states must be identical. To catch bugs and corruption, each server computes
-// a digest (a checksum of the whole state) at the same log entries, and the leader regularly compares them. A server
-// whose digest differs from the majority's has diverged, and is stopped until an operator runs berthd rejoin.
+// All servers apply the same log, so their states must be identical, apart from the wording of messages. To catch bugs
+// and corruption, each server computes a digest (a checksum of the state without that prose) at the same log entries,
+// and the leader regularly compares them. A server whose digest differs from the majority's has diverged, and is
+// stopped until an operator runs berthd rejoin.
 
 // compareStates compares the servers' latest digests, and stops any server that disagrees with the majority. It skips
 // servers that run a different berthd version, because they may encode the same state differently.

@@ -105,7 +105,7 @@ func TestTwoClustersFromOne(t *testing.T) {
 		}
 		restored := startUnready(t, fresh)
 		waitReady(t, restored.Cluster)
-		restored.propose(&state.InitCluster{ID: "cluster-2", Name: "new", Workspace: "ws-new"}, system)
+		restored.propose(&state.InitCluster{ID: "cluster-2", Name: "new", Workspace: "ws-new", Version: state.Version}, system)
 		restored.restore(saved)
 		restored.propose(createWorkspace("ws-restored"), admin)
 		eventually(t, "the port is open", func() bool { return restored.Address() != "" })

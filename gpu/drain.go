@@ -18,7 +18,7 @@ const ReasonDrained = "drained"
 type Drain struct {
 	By       string    `json:"by" cbor:"1,keyasint" doc:"user who drained the GPU"`
 	Source   string    `json:"source,omitempty" cbor:"2,keyasint,omitempty" doc:"tool or check that drained the GPU"`
-	Reason   string    `json:"reason,omitempty" cbor:"3,keyasint,omitempty"`
+	Reason   string    `json:"reason,omitempty" cbor:"3,keyasint,omitempty" text:"prose,if=RepairOf"`
 	Since    time.Time `json:"since" cbor:"4,keyasint"`
 	Until    time.Time `json:"until,omitzero" cbor:"5,keyasint,omitzero" doc:"when the drain expires; absent if it doesn't"`
 	Deadline time.Time `json:"deadline,omitzero" cbor:"6,keyasint,omitzero" doc:"deadline for stopping any runs still on the GPU; absent if there's no deadline"`

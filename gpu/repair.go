@@ -40,7 +40,7 @@ type RepairOrder struct {
 	By      string     `json:"by" cbor:"2,keyasint"`
 	Step    RepairStep `json:"step" cbor:"3,keyasint"`
 	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"when the current step started"`
-	Message string     `json:"message" cbor:"5,keyasint" doc:"current status, or next steps after a failure"`
+	Message string     `json:"message" cbor:"5,keyasint" text:"prose" doc:"current status, or next steps after a failure"`
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
 	// BootID is the boot of the node that the request applies to. The node ignores requests meant for another boot,
 	// so it doesn't act on this one again after rebooting.
@@ -51,7 +51,7 @@ type RepairOrder struct {
 	StopServices []string  `json:"stop_services,omitempty" cbor:"11,keyasint,omitempty" doc:"systemd services that may be stopped during the reset, or 'all'"`
 	// NeededServices is copied from the RepairResult if the repair fails.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that blocked the reset and must be stopped before retrying"`
-	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"reset error that made a reboot necessary"`
+	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" text:"prose" doc:"reset error that made a reboot necessary"`
 	// DrainsHost reports that the repair has reached RepairDraining. From then on, the node takes no new runs until
 	// the repair is over.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`

@@ -63,7 +63,7 @@ type Array struct {
 
 	// StopReason says why no more tasks will start. It's empty while the array is allowed to continue.
 	StopReason  string `json:"-" cbor:"6,keyasint,omitempty"`
-	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
+	StopMessage string `json:"-" cbor:"7,keyasint,omitempty" text:"prose"`
 	// StoppedBy says who stopped the array, if StopReason is ReasonStopRequested.
 	StoppedBy string `json:"-" cbor:"645,keyasint,omitempty"`
 	// Interruption is set if something other than the owner has canceled a task since the array last started. It holds
@@ -73,7 +73,7 @@ type Array struct {
 	// WaitReason is set if another job that the array depends on keeps it from creating or queuing tasks. It's
 	// ReasonWaitingForDependency or ReasonDependencyFailed.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
-	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
+	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty" text:"prose"`
 
 	// LongestMS and ShortestMS are the longest and shortest billed times among the tasks that succeeded, or 0 if none
 	// has.

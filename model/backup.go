@@ -49,7 +49,7 @@ type Backup struct {
 	SizeMiB   int64       `json:"size_mib" cbor:"6,keyasint,omitempty" doc:"volume size"`
 	DataMiB   int64       `json:"data_mib" cbor:"7,keyasint,omitempty" doc:"disk space the volume uses once restored"`
 	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space used in the backup store, excluding data shared with older backups"`
-	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"corruption found by an integrity check"`
+	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" text:"problem" doc:"corruption found by an integrity check"`
 
 	// Number is a sequence number among the subject's backups. It keeps them in order even if the clock is set back.
 	Number uint64 `json:"-" cbor:"14,keyasint"`

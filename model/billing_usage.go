@@ -30,7 +30,7 @@ type LedgerEntry struct {
 
 	// Unused is the time on this day when the run's GPUs were broken or idle. BrokenReason says which GPU was broken.
 	Unused       UnusedTime `json:"unused,omitzero" cbor:"18,keyasint,omitzero"`
-	BrokenReason string     `json:"broken_reason,omitempty" cbor:"19,keyasint,omitempty" doc:"why some time wasn't charged"`
+	BrokenReason string     `json:"broken_reason,omitempty" cbor:"19,keyasint,omitempty" text:"prose" doc:"why some time wasn't charged"`
 }
 
 // WorkspaceUsage is the usage of a workspace compared to its limits.

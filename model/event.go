@@ -14,7 +14,7 @@ type Event struct {
 	Node      string    `json:"node,omitempty" cbor:"8,keyasint,omitempty"`
 	Principal string    `json:"principal,omitempty" cbor:"9,keyasint,omitempty" doc:"user or cluster component that caused the event"`
 	Reason    string    `json:"reason,omitempty" cbor:"10,keyasint,omitempty"`
-	Message   string    `json:"message" cbor:"11,keyasint"`
+	Message   string    `json:"message" cbor:"11,keyasint" text:"prose"`
 	Job       string    `json:"job,omitempty" cbor:"180,keyasint,omitempty" doc:"for a task or rank, the ID of its job"`
 
 	InstanceName string `json:"instance_name,omitempty" cbor:"871,keyasint,omitempty" doc:"instance name at the time of the event"`

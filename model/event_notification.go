@@ -11,8 +11,8 @@ import (
 type Notification struct {
 	Kinds        []NotificationKind `json:"kinds" cbor:"1,keyasint"`
 	User         string             `json:"user,omitempty" cbor:"2,keyasint,omitempty" doc:"user to notify; omitted for notifications to cluster admins or a whole workspace"`
-	Title        string             `json:"title" cbor:"3,keyasint"`
-	Text         string             `json:"text" cbor:"4,keyasint"`
+	Title        string             `json:"title" cbor:"3,keyasint" text:"prose"`
+	Text         string             `json:"text" cbor:"4,keyasint" text:"prose"`
 	IsOfJob      bool               `json:"of_job,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the event is about a job"`
 	IsForMembers bool               `json:"for_members,omitempty" cbor:"925,keyasint,omitempty" doc:"whether all members of the event's workspace are notified"`
 }

@@ -20,7 +20,7 @@ type Node struct {
 	// NextRole is the role that a cluster admin has requested. It's cleared once the node has switched. RoleProblem
 	// says why the latest attempt to become a server failed.
 	NextRole    string    `json:"next_role,omitempty" cbor:"500,keyasint,omitempty" enum:"server,worker" doc:"role the node is switching to"`
-	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" doc:"why the node couldn't become a server"`
+	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" text:"problem" doc:"why the node couldn't become a server"`
 	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node was last demoted from server; a former server has had access to the cluster's keys"`
 
 	// Address is the host:port that other nodes connect to. It's empty if the node only makes outbound connections.
@@ -36,7 +36,7 @@ type Node struct {
 	Reachable    bool   `json:"reachable" cbor:"9,keyasint" doc:"whether the node is sending heartbeats"`
 	Ready        bool   `json:"ready" cbor:"10,keyasint" doc:"whether the container runtime is responding and the node accepts runs"`
 	Reason       string `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
-	message.Text `cbor:"12,keyasint,omitzero"`
+	message.Text `cbor:"12,keyasint,omitzero" text:"prose"`
 	Since        time.Time `json:"since" cbor:"13,keyasint" doc:"when the node's readiness or reachability last changed"`
 
 	Cordoned bool `json:"cordoned" cbor:"14,keyasint" doc:"whether new runs are blocked from starting on the node"`
@@ -82,7 +82,7 @@ type Node struct {
 	// RunFailures records the latest runs that failed soon after starting. CordonReason says why the cluster cordoned
 	// the node automatically. It's empty if an operator cordoned the node, or if it isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
-	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the node was cordoned automatically"`
+	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" text:"problem" doc:"why the node was cordoned automatically"`
 	// Suspensions counts the automatic cordons since a run last worked on the node.
 	Suspensions int `json:"-" cbor:"400,keyasint,omitempty"`
 	// FailedPaths lists the nodes that this node couldn't reach when they shared a multi-node job (a gang).

@@ -27,7 +27,7 @@ type Reservation struct {
 	// Note and InTheWay aren't stored. The API fills them in for responses.
 	Note        string        `json:"note,omitempty" cbor:"-" doc:"why the holder can't use the full reservation, e.g. insufficient budget"`
 	InTheWay    []RunInTheWay `json:"in_the_way,omitempty" cbor:"-" doc:"runs that will be stopped for the reservation, excluding those in workspaces you can't see"`
-	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" doc:"why fewer GPUs are available than reserved; omitted if all are usable"`
+	Problem     string        `json:"problem,omitempty" cbor:"11,keyasint,omitempty" text:"problem" doc:"why fewer GPUs are available than reserved; omitted if all are usable"`
 	CreatedBy   string        `json:"created_by" cbor:"12,keyasint"`
 	CreatedAt   time.Time     `json:"created_at" cbor:"13,keyasint"`
 	ModifyIndex uint64        `json:"modify_index" cbor:"14,keyasint"`

@@ -10,8 +10,10 @@ import (
 // Warning announces that an instance or a run will end soon.
 type Warning struct {
 	Reason       string `json:"reason" cbor:"1,keyasint" doc:"reason code, e.g. WORKSPACE_DAILY_BUDGET_EXCEEDED, lifetime or max_duration"`
-	message.Text `cbor:"2,keyasint,omitzero"`
+	message.Text `cbor:"2,keyasint,omitzero" text:"prose"`
 	EndsAt       time.Time `json:"ends_at" cbor:"3,keyasint"`
+	// IsFinal is set on the last warning before a run is stopped for a reservation.
+	IsFinal bool `json:"-" cbor:"4,keyasint,omitempty" since:"2"`
 	// Fix depends on who's asking, so it's set only in API responses.
 	Fix Fix `json:"fix,omitzero" cbor:"-"`
 }

@@ -91,8 +91,8 @@ func (c Code) IsAboutBudget() bool {
 // Error is the error type that's passed between berth's packages and processes.
 type Error struct {
 	Code         Code `json:"code" cbor:"1,keyasint"`
-	message.Text `cbor:"2,keyasint,omitzero"`
-	Fields       map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" doc:"validation errors, keyed by field path"`
+	message.Text `cbor:"2,keyasint,omitzero" text:"prose"`
+	Fields       map[string]string `json:"fields,omitempty" cbor:"3,keyasint,omitempty" text:"problem" doc:"validation errors, keyed by field path"`
 }
 
 func (e *Error) Error() string { return string(e.Code) + ": " + e.Message }

@@ -24,7 +24,7 @@ type Volume struct {
 	Detached       bool      `json:"detached" cbor:"9,keyasint" doc:"whether the instance was deleted or now uses a different volume"`
 	Purging        bool      `json:"purging" cbor:"10,keyasint" doc:"whether deletion is awaiting confirmation from the node, or only backups remain"`
 	Reason         string    `json:"reason,omitempty" cbor:"11,keyasint,omitempty"`
-	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" doc:"why the node can't delete the volume yet"`
+	Message        string    `json:"message,omitempty" cbor:"12,keyasint,omitempty" text:"prose" doc:"why the node can't delete the volume yet"`
 	PurgeAt        time.Time `json:"purge_at,omitzero" cbor:"13,keyasint,omitzero" doc:"when the detached volume will be deleted, if ever"`
 	PurgeAnnounced bool      `json:"-" cbor:"14,keyasint,omitempty"` // the deletion has been announced in an event
 	CreatedAt      time.Time `json:"created_at" cbor:"15,keyasint"`

@@ -35,7 +35,7 @@ type MoveVolumeRequest struct {
 
 // TransferFailure describes the latest failure of a move, restore or backup. It's cleared by the next success.
 type TransferFailure struct {
-	Message string    `json:"message" cbor:"1,keyasint"`
+	Message string    `json:"message" cbor:"1,keyasint" text:"prose"`
 	At      time.Time `json:"at" cbor:"2,keyasint"`
 	Count   int       `json:"count" cbor:"3,keyasint" doc:"consecutive failures"`
 	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // for a move, the ID of the destination node

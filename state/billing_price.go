@@ -22,11 +22,23 @@ func (c *SetPrice) apply(t *entryTx) error {
 	billing.Prices.Put(t, price)
 	t.addEvent(model.Event{
 		Type:    "price.set",
-		Object:  price.Label(),
+		Object:  priceObject(price),
 		Node:    price.Node,
 		Message: "price for " + t.priceLabel(*price) + " set to " + words.ExactMoney(price.Amount) + " per hour",
 	})
 	return nil
+}
+
+// priceObject returns the name of a price in Event.Object. Unlike the price's label, it isn't prose, and can't change.
+func priceObject(p *model.Price) string {
+	name := p.Resource
+	if p.GPUType != "" {
+		name += " " + p.GPUType
+	}
+	if p.Node != "" {
+		name += " on node " + p.Node
+	}
+	return name
 }
 
 // priceLabel returns p.Label() for use in messages, with the node's name in place of its ID.
@@ -53,7 +65,7 @@ func (c *RemovePrice) apply(t *entryTx) error {
 	billing.Prices.Delete(t, old)
 	t.addEvent(model.Event{
 		Type:    "price.removed",
-		Object:  old.Label(),
+		Object:  priceObject(old),
 		Node:    old.Node,
 		Message: "price for " + t.priceLabel(*old) + " removed",
 	})

@@ -12,7 +12,6 @@ import (
 	"berth/gpu"
 	"berth/internal/words"
 	"berth/model"
-	"berth/state/announce"
 	"berth/state/memdb"
 )
 
@@ -361,7 +360,7 @@ func (t restorer) announceLostWork(present View) {
 				" won't continue: the cluster was restored from an earlier snapshot. Details: berth get "+restored.Name)
 		}
 	}
-	announce.Annotate(announceState{View: present}, t.events[firstNewEvent:]) // attaches the notifications
+	t.annotate(announceState{View: present}, t.events[firstNewEvent:])
 }
 
 const eventRolledBack = "instance.rolled_back"

@@ -117,7 +117,7 @@ func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
 		}
 	}
 
-	if reflect.DeepEqual(merged, old) {
+	if reflect.DeepEqual(merged, old) || t.onlyProseDiffers(old, merged) {
 		return
 	}
 	if old.Phase.IsActive() {

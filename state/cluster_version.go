@@ -138,6 +138,8 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		cluster = &model.Cluster{Version: 1} // until the cluster is initialized, allow only the oldest version
 	}
 
+	by.IgnoresProse = true
+
 	// gate.Remove strips the fields that are too new and lists them. If the whole value is too new, it lists that
 	// instead, and returns nil for the value.
 	cmd, removed := gate.Remove(cmd, cluster.Version)

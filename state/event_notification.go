@@ -49,7 +49,7 @@ func (t *entryTx) queueNotifications() {
 	if restored {
 		t.restorer.announceLostWork(t.replaced)
 	} else if len(t.events) > 0 {
-		announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)
+		t.annotate(announceState{t.view(), t.deletedRows}, t.events)
 	}
 
 	for i := range t.events {
@@ -80,6 +80,15 @@ func (t *entryTx) queueNotifications() {
 			}
 		}
 	}
+}
+
+// annotate attaches a notification to each of the events that deserves one.
+func (t *entryTx) annotate(s announceState, events []model.Event) {
+	keyOf := announce.ByTopic
+	if !t.env.IgnoresProse {
+		keyOf = announce.ByWording
+	}
+	announce.Annotate(s, events, keyOf)
 }
 
 // enqueue adds a notification to a target's queue. If the queue is full, it drops the oldest one and counts the loss.

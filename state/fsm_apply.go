@@ -2,8 +2,6 @@ package state
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"berth/model"
@@ -178,21 +176,9 @@ type Result struct {
 	// Answer is the IdempotencyKey.Answer of the original request. It's set only in replays.
 	Answer string `cbor:"6,keyasint,omitempty"`
 	// Notice is a message for the caller, which the API sends in model.NoticeHeader.
-	Notice string `cbor:"7,keyasint,omitempty"`
+	Notice string `cbor:"7,keyasint,omitempty" text:"prose"`
 	// Replay is true if the request was a duplicate, and this is the result of the earlier entry.
 	Replay bool `cbor:"-"`
-}
-
-// textSize returns the total size in bytes of the strings whose length a user can influence.
-func (r *Result) textSize() int {
-	size := len(r.Answer) + len(r.Notice)
-	if r.Err != nil {
-		size += len(r.Err.Message) + len(r.Err.Cause) + len(r.Err.Advice) + len(r.Err.Command)
-		for _, field := range slices.Sorted(maps.Keys(r.Err.Fields)) {
-			size += len(field) + len(r.Err.Fields[field])
-		}
-	}
-	return size
 }
 
 // applyOnce applies a command, unless its request was already applied. In that case it returns the stored result.

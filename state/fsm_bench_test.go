@@ -1,6 +1,7 @@
 package state
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"slices"
@@ -100,6 +101,13 @@ func BenchmarkSnapshot(b *testing.B) {
 	b.Run("take", func(b *testing.B) {
 		for b.Loop() {
 			w.store.Snapshot()
+		}
+	})
+	b.Run("digest", func(b *testing.B) {
+		for b.Loop() {
+			if err := w.store.Snapshot().WriteWithoutProse(sha256.New()); err != nil {
+				b.Fatal(err)
+			}
 		}
 	})
 	b.Run("write", func(b *testing.B) {

@@ -35,6 +35,9 @@ func updateDerived(txn *memdb.Txn, oldRow, newRow any) (grown spaceUse) {
 		updateUnsavedResults(txn, rowAs[model.Volume](oldRow), rowAs[model.Volume](newRow))
 	case *model.ImageName:
 		updateBlobLinks(txn, rowAs[model.ImageName](oldRow), rowAs[model.ImageName](newRow))
+	case *outcome:
+		addSpace(txn, wordedSpaceOf(rowAs[outcome](oldRow)), -1)
+		addSpace(txn, wordedSpaceOf(rowAs[outcome](newRow)), 1)
 	case *model.Backup:
 		// Subtract the old row from the totals, and add the new one.
 		addBackupUse(txn, rowAs[model.Backup](oldRow), -1)

@@ -39,6 +39,9 @@ type Caller struct {
 	// larger job, such as an array's task, Instance is the whole job.
 	Run      string `cbor:"1014,keyasint,omitempty"`
 	Instance string `cbor:"1015,keyasint,omitempty"`
+	// IgnoresProse selects the rules whose outcomes don't depend on wording (see fsm_prose.go). FitToVersion sets it on
+	// every entry from cluster version 2 on.
+	IgnoresProse bool `cbor:"11,keyasint,omitempty" since:"2,optional"`
 }
 
 // SecretProposer proposes a command that creates a secret, and returns the secret that took effect. For a repeated

@@ -7,9 +7,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"berth/model"
 	"berth/state/memdb"
 	"berth/test/formats"
 )
@@ -40,8 +42,8 @@ type keptLog struct {
 	Snapshot []byte
 }
 
-// TestKeptLogs requires that the logs of all releases lead to the same bytes as in the release. Servers of two releases
-// apply the same log, and they compare their states as soon as both have the newer release.
+// TestKeptLogs requires that the logs of all releases lead to the same state as in the release, apart from prose.
+// Servers of two releases apply the same log, and they compare their states as soon as both have the newer release.
 func TestKeptLogs(t *testing.T) {
 	record := func() []byte {
 		files, err := filepath.Glob("testdata/transcripts/*.txt")
@@ -65,7 +67,7 @@ func TestKeptLogs(t *testing.T) {
 		for _, log := range logs {
 			if err := log.replay(t); err != nil {
 				t.Errorf("the log of %s in %s: %v\n"+
-					"Keep the old behaviour and the old words while t.cluster().Version is that of the release (docs/internals/formats.md)",
+					"Let the changed rule depend on a new field, so that old entries keep their meaning (docs/internals/formats.md)",
 					log.Name, release, err)
 			}
 		}
@@ -111,24 +113,36 @@ func (l *keptLog) replay(t *testing.T) error {
 			return err
 		}
 	}
-	if err := compareSnapshots(l.Snapshot, snapshotOf(t, s)); err != nil {
-		return fmt.Errorf("the replay gives another state: %w", err)
-	}
-	if err := s.Restore(bytes.NewReader(l.Snapshot)); err != nil {
+
+	// Reading the release's own snapshot must lose nothing, not even prose.
+	kept := New()
+	if err := kept.Restore(bytes.NewReader(l.Snapshot)); err != nil {
 		return err
 	}
-	if err := compareSnapshots(l.Snapshot, snapshotOf(t, s)); err != nil {
+	if err := compareRows(l.Snapshot[len(snapshotMagic):], snapshotOf(t, kept)[len(snapshotMagic):]); err != nil {
 		return fmt.Errorf("the restored snapshot gives another state: %w", err)
+	}
+
+	if err := compareRows(withoutProse(t, kept), withoutProse(t, s)); err != nil {
+		return fmt.Errorf("the replay gives another state: %w", err)
 	}
 	return nil
 }
 
-// compareSnapshots returns the first different row of two snapshots.
-func compareSnapshots(want, got []byte) error {
+func withoutProse(t testing.TB, s *Store) []byte {
+	t.Helper()
+	var out bytes.Buffer
+	if err := s.Snapshot().WriteWithoutProse(&out); err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes()
+}
+
+// compareRows returns the first different row of two sequences of CBOR items.
+func compareRows(want, got []byte) error {
 	if bytes.Equal(want, got) {
 		return nil
 	}
-	want, got = want[len(snapshotMagic):], got[len(snapshotMagic):]
 	for {
 		var wantRow, gotRow string
 		wantRow, want, _ = cbor.DiagnoseFirst(want)
@@ -148,6 +162,22 @@ func TestReplay(t *testing.T) {
 	for _, log := range logs {
 		expectEqual(t, "unchanged", log.replay(t), nil)
 	}
-	logs[0].Snapshot = bytes.ReplaceAll(logs[0].Snapshot, []byte("first"), []byte("other"))
-	wantText(t, logs[0].replay(t), `the replay gives another state: the row`)
+
+	// edited returns the first log, as recorded by a release that made another event of its last entry.
+	edited := func(edit func(*model.Event)) *keptLog {
+		s := New()
+		if err := s.Restore(bytes.NewReader(logs[0].Snapshot)); err != nil {
+			t.Fatal(err)
+		}
+		edit(&events.Last(s.View()).Events[0])
+		return &keptLog{Entries: logs[0].Entries, Snapshot: snapshotOf(t, s)}
+	}
+	expectEqual(t, "other words", edited(func(e *model.Event) { e.Message = "Saved it" }).replay(t), nil)
+	for _, edit := range []func(*model.Event){
+		func(e *model.Event) { e.Reason = "code" },
+		func(e *model.Event) { e.Object = "name" },
+		func(e *model.Event) { e.At = e.At.Add(time.Second) },
+	} {
+		wantText(t, edited(edit).replay(t), `the replay gives another state: the row`)
+	}
 }

@@ -1,6 +1,9 @@
 package state
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"berth/model"
@@ -31,6 +34,9 @@ const (
 	// outcomesScannedPerEntry is how many outcomes each log entry checks for expiry. It must exceed the two outcomes
 	// that an entry can add.
 	outcomesScannedPerEntry = 8
+
+	// maxStoredProse is the length in bytes of each text in a result that counts toward a quota.
+	maxStoredProse = 1 << 10
 )
 
 // outcome is the stored result of a request. A retry gets the same result, and the command isn't applied again.
@@ -123,8 +129,51 @@ func (t *entryTx) storeOutcome(r Result) {
 	if t.env.Role.IsMember() { // only ordinary users have a quota
 		o.User = t.env.Principal
 		o.Workspace = t.env.Workspace
+		if t.env.IgnoresProse {
+			o.Result = o.Result.withShortProse()
+		}
 	}
 	outcomes.Put(t, o)
+}
+
+// space returns what a stored result counts toward a quota, in addition to outcomeSpace. An error counts as if each of
+// its texts had the maximum length, so that the wording doesn't matter. A notice isn't counted, so that any command can
+// gain one. It can at most triple the size of an outcome.
+func (r Result) space() int {
+	size := len(r.Answer)
+	if r.Err == nil {
+		return size
+	}
+
+	const textsPerError = 4 // the fields of message.Text
+	size += textsPerError * maxStoredProse
+	for _, field := range slices.Sorted(maps.Keys(r.Err.Fields)) {
+		size += len(field) + maxStoredProse
+	}
+	return size
+}
+
+// withShortProse returns the result with each text cut to maxStoredProse. Errors quote the request, so a user can make
+// them long.
+func (r Result) withShortProse() Result {
+	shorten := func(text string) string {
+		if len(text) <= maxStoredProse {
+			return text
+		}
+		// The concatenation makes a copy, so that the long text can be freed.
+		return strings.ToValidUTF8(text[:maxStoredProse-len("…")], "") + "…"
+	}
+
+	r.Notice = shorten(r.Notice)
+	if r.Err == nil {
+		return r
+	}
+
+	r.Err = &model.Error{Code: r.Err.Code, Text: r.Err.Map(shorten), Fields: maps.Clone(r.Err.Fields)}
+	for _, field := range slices.Sorted(maps.Keys(r.Err.Fields)) {
+		r.Err.Fields[field] = shorten(r.Err.Fields[field])
+	}
+	return r
 }
 
 // pruneOutcomes checks the next few outcomes and deletes those that have expired, wrapping around at the end of the

@@ -120,7 +120,7 @@ func newModel(t *rapid.T) *modelRun {
 	for _, node := range nodeNames {
 		m.boots[node] = &boot{id: "boot1", at: m.now - 5e6}
 	}
-	m.do(t, &InitCluster{ID: "c1", Workspace: "w1"}, Caller{Role: model.RoleSystem, Principal: "root"})
+	m.do(t, &InitCluster{ID: "c1", Workspace: "w1", Version: Version}, Caller{Role: model.RoleSystem, Principal: "root"})
 	for _, node := range nodeNames {
 		m.introduce(t, node)
 	}
@@ -173,6 +173,7 @@ var sharing = map[string]string{"n1": "timeslice"}
 func (m *modelRun) do(t *rapid.T, cmd Command, by Caller) Result {
 	m.index++
 	at := unixMicro(m.now + m.skew)
+	by.IgnoresProse = isAtVersion2(m.replicas[0].View())
 	entry, err := Encode(cmd, by, at)
 	if err != nil {
 		t.Fatal(err)

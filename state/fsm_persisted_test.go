@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"berth/model"
-	"berth/state/billing"
-	"berth/state/memdb"
 )
 
 // TestPersistedFieldsHaveNumbers fails for a field of a log entry or of a table's row
@@ -73,18 +71,12 @@ func TestFieldCheck(t *testing.T) {
 // persistedTypes returns the types of all log entries, of the rows of all tables, and of their
 // headers, by their numbers and names in the log and in snapshots.
 func persistedTypes() map[string]reflect.Type {
-	types := map[string]reflect.Type{
-		"envelope": reflect.TypeFor[Envelope](), "section": reflect.TypeFor[section](), "table " + billing.Meters.TableName(): reflect.TypeFor[billing.Meter](),
-	}
+	types := map[string]reflect.Type{"envelope": reflect.TypeFor[Envelope](), "section": reflect.TypeFor[section]()}
 	for number, kind := range commandKinds {
 		types[fmt.Sprint("command ", number)] = kind.body.Elem()
 	}
 	for _, t := range savedTables {
-		if t != memdb.AnyTable(billing.Meters) { // in a snapshot each meter is a row
-			indexes, _ := reflect.TypeOf(t).Elem().FieldByName("Indexes")
-			key, _ := indexes.Type.Elem().FieldByName("Key")
-			types["table "+t.TableName()] = key.Type.In(0).Elem()
-		}
+		types["table "+t.TableName()] = t.RowType()
 	}
 	return types
 }

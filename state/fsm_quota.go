@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
+	"strings"
 
 	"berth/internal/words"
 	"berth/model"
@@ -44,6 +47,10 @@ const (
 	spaceRuns     spaceKind = "runs"     // queued and active runs
 	spaceHistory  spaceKind = "history"  // finished jobs and runs, job volumes and usage records
 	spaceRequests spaceKind = "requests" // the stored results of requests with an Idempotency-Key
+
+	// spaceWordedRequests has the same rows as spaceRequests, but counts the length of their prose. Only log entries
+	// without Caller.IgnoresProse are checked against it.
+	spaceWordedRequests spaceKind = "worded requests"
 )
 
 // spaceLimit is the quota for one kind of rows, with the wording for messages about it.
@@ -66,7 +73,7 @@ func spaceLimitOf(in memdb.Reader, kind spaceKind) spaceLimit {
 	case spaceHistory:
 		return spaceLimit{c.HistoryBytes, "finished jobs and runs",
 			"Delete old jobs (their runs are removed within a day): berth job prune --older-than 30d"}
-	case spaceRequests:
+	case spaceRequests, spaceWordedRequests:
 		return spaceLimit{c.RequestBytes, "requests with an Idempotency-Key in the last 24h",
 			"Send fewer requests, or omit that header"}
 	}
@@ -148,7 +155,28 @@ func (t *entryTx) checkRequestSpace() error {
 	if t.env.IdempotencyKey == nil || !t.env.Role.IsMember() {
 		return nil
 	}
-	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: spaceRequests})
+
+	kind := spaceRequests
+	if !t.env.IgnoresProse {
+		kind = spaceWordedRequests
+	}
+	return checkSpaceOf(t, spaceUse{workspace: t.env.Workspace, user: t.env.Principal, kind: kind})
+}
+
+// wordedSpaceOf returns what an outcome, which may be nil, adds to the totals of spaceWordedRequests.
+func wordedSpaceOf(o *outcome) spaceUse {
+	if o == nil || o.User == "" {
+		return spaceUse{}
+	}
+
+	size := outcomeSpace + len(o.Result.Answer) + len(o.Result.Notice)
+	if err := o.Result.Err; err != nil {
+		size += len(err.Message) + len(err.Cause) + len(err.Advice) + len(err.Command)
+		for _, field := range slices.Sorted(maps.Keys(err.Fields)) {
+			size += len(field) + len(err.Fields[field])
+		}
+	}
+	return spaceUse{o.Workspace, o.User, spaceWordedRequests, size}
 }
 
 // spaceUseOf estimates a row's size, and determines whose quota it counts toward.
@@ -206,19 +234,26 @@ func spaceUseOf(row any) spaceUse {
 		}
 	case *outcome: // the stored result of a request, for retries
 		if r.User != "" {
-			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace + r.Result.textSize()}
+			return spaceUse{r.Workspace, r.User, spaceRequests, outcomeSpace + r.Result.space()}
 		}
 	}
 	return spaceUse{}
 }
 
+// These start the names of owners that aren't workspaces. The names are stored in auditCount.Owner, so they aren't
+// prose, and can't change.
+const (
+	userOwnerPrefix    = "user "
+	creatorOwnerPrefix = "workspaces created by "
+)
+
 // spaceOwnerOf returns the usedSpace.Owner that a row counts toward.
 func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 	if s.workspace == "" {
-		return "user " + s.user
+		return userOwnerPrefix + s.user
 	}
 	if w := workspaces.Get(in, "id", s.workspace); w != nil && w.CreatedBy != "" {
-		return "workspaces created by " + w.CreatedBy
+		return creatorOwnerPrefix + w.CreatedBy
 	}
 	return s.workspace
 }
@@ -229,10 +264,16 @@ func (v View) LimitOwner(workspaceID string) string {
 	return ownerName(v.txn, spaceOwnerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
 
-// ownerName turns a usedSpace.Owner into a name for messages. Only a workspace ID needs translating.
+// ownerName turns a usedSpace.Owner into a name for messages.
 func ownerName(in memdb.Reader, owner string) string {
 	if w := workspaces.Get(in, "id", owner); w != nil {
 		return "workspace " + w.Slug
+	}
+	if user, ok := strings.CutPrefix(owner, userOwnerPrefix); ok {
+		return "user " + user
+	}
+	if user, ok := strings.CutPrefix(owner, creatorOwnerPrefix); ok {
+		return "workspaces created by " + user
 	}
 	return owner
 }
@@ -349,6 +390,10 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	return func(yield func(user, message string) bool) {
 		owner := spaceOwnerOf(v, spaceUse{workspace: workspace})
 		for row := range usedSpaces.Scan(v, "id", owner) {
+			if row.Kind == spaceWordedRequests {
+				continue // it has the same rows as spaceRequests
+			}
+
 			s := spaceUse{workspace: workspace, user: row.User, kind: row.Kind}
 			sum, limit := spaceOf(v, s, row.User)
 

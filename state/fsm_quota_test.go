@@ -59,7 +59,10 @@ func spaceHolds(_, v View, _ Command) error {
 	}
 	for _, table := range savedTables {
 		for row := range table.Rows(v.txn) {
-			if s := spaceUseOf(row); s.kind != "" {
+			for _, s := range []spaceUse{spaceUseOf(row), wordedSpaceOf(rowAs[outcome](row))} {
+				if s.kind == "" {
+					continue
+				}
 				owner := spaceOwnerOf(v.txn, s)
 				add(usedSpace{Owner: owner, Kind: s.kind}, s.bytes)
 				if s.workspace != "" && s.user != "" {
@@ -247,7 +250,7 @@ func TestRequestsWithAKeyAreLimited(t *testing.T) {
 	}
 }
 
-// The stored result of a request counts with its texts: an error may quote the request.
+// A long answer or an error takes more of the quota than other results.
 func TestStoredResultsCountWithTheirTexts(t *testing.T) {
 	tier.Invariant(t)
 	long := strings.Repeat("x", 2*outcomeSpace)
@@ -265,9 +268,63 @@ func TestStoredResultsCountWithTheirTexts(t *testing.T) {
 	}
 }
 
+// An error can quote the request, but a stored error never takes more memory than it counts for.
+func TestStoredErrorsAreBounded(t *testing.T) {
+	tier.Invariant(t)
+	w, _ := newCrowdedWorld(t)
+	by := annCaller
+	by.IdempotencyKey = &IdempotencyKey{Scope: "long"}
+	cmd := &CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(strings.Repeat("é", model.MaxText))}
+
+	first := w.apply(cmd, by).Err
+	again := w.apply(cmd, by).Err
+	if len(first.Message) <= maxStoredProse || len(again.Message) > maxStoredProse || again.Code != first.Code {
+		t.Errorf("the error has %d bytes and the code %s, and then %d bytes and the code %s",
+			len(first.Message), first.Code, len(again.Message), again.Code)
+	}
+
+	stored := outcomes.Get(w.store.View(), "id", "key:long")
+	if used, counted := wordedSpaceOf(stored).bytes, spaceUseOf(stored).bytes; used > counted {
+		t.Errorf("the result takes %d bytes, but counts for %d", used, counted)
+	}
+}
+
+// TestRequestQuotaKeepsItsMeaning is the example of a changed rule in docs/internals/formats.md. Entries of cluster
+// version 1 count an error by its length, and later ones at a flat rate. Each kind of entry is refused in a case in
+// which the other is accepted.
+func TestRequestQuotaKeepsItsMeaning(t *testing.T) {
+	const flatRate = outcomeSpace + 5*maxStoredProse + int64(len("kind"))
+	for _, c := range []struct {
+		version     uint64
+		quoted      int // bytes of the request that the error quotes
+		quota       int64
+		wantRefusal bool
+	}{
+		{version: 1, quoted: 1, quota: flatRate - 1},
+		{version: 2, quoted: 1, quota: flatRate - 1, wantRefusal: true},
+		{version: 1, quoted: model.MaxText, quota: flatRate, wantRefusal: true},
+		{version: 2, quoted: model.MaxText, quota: flatRate},
+	} {
+		w := newWorld(t)
+		w.store.SetTestCapacity(func(capacity *Capacity) { capacity.RequestBytes = c.quota })
+		w.apply(&InitCluster{ID: "c1", Workspace: "w0", Version: c.version}, systemCaller)
+		w.apply(&SetMember{Workspace: "w0", User: "ann", Role: model.RoleMember, New: true}, rootCaller)
+
+		by := annCaller
+		by.IdempotencyKey = &IdempotencyKey{Scope: "invalid"}
+		w.apply(&CreateInstance{ID: "i1", Workspace: "w0", Name: "one", Kind: model.RunKind(strings.Repeat("x", c.quoted))}, by)
+
+		by.IdempotencyKey = &IdempotencyKey{Scope: "next"}
+		err := w.apply(&StoreAnswer{}, by).Err
+		if refused := err != nil && err.Code == model.CodeConflict; refused != c.wantRefusal {
+			t.Errorf("%+v: the next request gives %v", c, err)
+		}
+	}
+}
+
 func TestStoredErrorsCountWithTheirParts(t *testing.T) {
 	r := Result{Err: model.Errorf(model.CodeConflict, "cause").Advise("Run `berth ps`")}
-	expectEqual(t, "size", r.textSize(), len("cause. Run berth ps"+"cause"+"Run berth ps"+"berth ps"))
+	expectEqual(t, "size", wordedSpaceOf(&outcome{User: "ann", Result: r}).bytes, outcomeSpace+len("cause. Run berth ps"+"cause"+"Run berth ps"+"berth ps"))
 }
 
 // A member can't stop the others, neither with refused external runs nor with waiting jobs.

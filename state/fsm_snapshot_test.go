@@ -101,7 +101,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	cases := map[string][]byte{
 		"empty":            nil,
 		"not a snapshot":   []byte(strings.Repeat("text ", 20)),
-		"of another form":  append([]byte("berth-snapshot\x02"), good[len(snapshotMagic):]...),
+		"of another form":  append([]byte("berth-snapshot\x00"), good[len(snapshotMagic):]...),
 		"newer version":    sealed(append([]byte("berth-snapshot\x63"), content[len(snapshotMagic):]...)),
 		"more follows":     append(bytes.Clone(good), 0),
 		"more, sealed":     sealed(append(bytes.Clone(content), "more"...)),

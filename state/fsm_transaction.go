@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"berth/internal/gate"
 	"berth/internal/message"
 	"berth/model"
 	"berth/state/billing"
@@ -184,5 +185,9 @@ func (t *entryTx) derivedID() string {
 
 // forkAt returns a scratch transaction for trying out the next entry. Its writes are never committed.
 func (v View) forkAt(now time.Time) *entryTx {
-	return withRules(&entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1})
+	t := &entryTx{Txn: v.txn.Fork(), at: v.effectiveTime(now), index: v.Index() + 1}
+	if cluster := v.Cluster(); cluster != nil {
+		t.env.Caller, _ = gate.Remove(Caller{IgnoresProse: true}, cluster.Version) // as FitToVersion would
+	}
+	return withRules(t)
 }

@@ -62,8 +62,16 @@ type world struct {
 }
 
 func newWorld(t testing.TB) *world {
-	return &world{t: t, store: New(), boots: map[string]model.BootTimestamp{},
+	w := &world{t: t, store: New(), boots: map[string]model.BootTimestamp{},
 		clock: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	if *scrambleAll {
+		t.Cleanup(func() {
+			if err := replayScrambled(w.log); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	return w
 }
 
 // play executes the commands of a transcript and returns the transcript with their output.
@@ -103,6 +111,7 @@ func (w *world) longNames(text string) string {
 
 // propose applies a command and returns the result and the events as text.
 func (w *world) propose(cmd Command, by Caller) string {
+	before := w.store.View()
 	res := w.apply(cmd, by)
 	var out strings.Builder
 	fmt.Fprintf(&out, "[%d] ", res.Index)
@@ -125,6 +134,14 @@ func (w *world) propose(cmd Command, by Caller) string {
 	if !res.Replay && res.Index == w.store.View().Index() {
 		out.WriteString(w.eventsFrom(fmt.Sprintf("%d.%d", res.Index-1, math.MaxInt64)))
 	}
+
+	// A new message for the same reason has no event.
+	for old := range before.AllRuns() {
+		run := w.store.View().Run(old.ID)
+		if run != nil && run.ModifyIndex == old.ModifyIndex && run.Message != old.Message {
+			fmt.Fprintf(&out, "    reworded %s: %s (%s)\n", run.ID, run.Message, run.Reason)
+		}
+	}
 	return out.String()
 }
 
@@ -134,6 +151,7 @@ func (w *world) apply(cmd Command, by Caller) Result {
 	w.index++
 	w.clock = w.clock.Add(time.Second)
 	before := w.store.View()
+	by.IgnoresProse = isAtVersion2(before)
 	entry, err := Encode(cmd, by, w.clock)
 	if err != nil {
 		w.t.Fatal(err)
@@ -151,6 +169,9 @@ func (w *world) apply(cmd Command, by Caller) Result {
 	}
 	return res
 }
+
+// isAtVersion2 reports whether FitToVersion would set Caller.IgnoresProse.
+func isAtVersion2(v View) bool { return v.Cluster() != nil && v.Cluster().Version >= 2 }
 
 func (w *world) eventsFrom(after string) string {
 	seq, err := w.store.View().Events(after)

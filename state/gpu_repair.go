@@ -121,9 +121,15 @@ func (t deviceRules) putRepair(d *gpu.Device, order gpu.RepairOrder) {
 	if d.RepairOrder != nil && d.RepairOrder.Step != order.Step {
 		order.Since = t.at
 	}
-	if !reflect.DeepEqual(d.RepairOrder, &order) {
-		updated := *devices.Get(t, "id", d.UUID)
-		updated.RepairOrder = &order
+	if reflect.DeepEqual(d.RepairOrder, &order) {
+		return
+	}
+
+	updated := *devices.Get(t, "id", d.UUID)
+	updated.RepairOrder = &order
+	if t.onlyProseDiffers(d.RepairOrder, &order) {
+		t.putProse(devices, &updated)
+	} else {
 		t.put(&updated)
 	}
 }
@@ -349,9 +355,21 @@ func (t deviceRules) updateRepairDrains(nodeDevices []*gpu.Device) {
 		updated := *d
 		updated.Drains = gpu.WithRepairDrains(d, nodeDevices, t.at)
 		isWholeGPU := d.Parent == "" // as opposed to a MIG slice
-		if isWholeGPU && !slices.Equal(updated.Drains, d.Drains) {
+		if !isWholeGPU || slices.Equal(updated.Drains, d.Drains) {
+			continue
+		}
+
+		if !t.onlyProseDiffers(d.Drains, updated.Drains) {
 			t.putDrained(&updated)
 			t.enforceDeadlines(&updated)
+			continue
+		}
+
+		t.putProse(devices, &updated)
+		for old := range devices.Scan(t, "parent", d.UUID) {
+			slice := *old
+			t.inheritDrains(&slice)
+			t.putProse(devices, &slice)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func (t restarter) backOffAfterCrash(inst *model.Instance, crashed, next *model.
 	updated.NotBefore = crashed.WakeAfter
 	why := fmt.Sprintf("restarting at %s after run %d %s",
 		words.ExactTime(crashed.WakeAfter), crashed.Attempt, describeCrash(crashed))
-	t.runs.setWaiting(&updated, model.ReasonRestartBackoff, why)
+	t.runs.requeue(&updated, model.ReasonRestartBackoff, why)
 }
 
 // describeCrash says how a service's run failed.

@@ -488,7 +488,11 @@ func (t dependencyRules) update(inst *model.Instance) {
 		updated.JobArray = array.Clone()
 		updated.JobArray.WaitReason = reason
 		updated.JobArray.WaitMessage = why.Message
-		t.instances.put(&updated)
+		if reason != oldReason || t.isNews(array.WaitMessage, why.Message) {
+			t.instances.put(&updated)
+		} else {
+			t.instances.reword(&updated)
+		}
 	}
 
 	for _, run := range latestRunsOf(t, inst) {
@@ -529,7 +533,7 @@ func (t dependencyRules) release(run *model.Run) {
 	if updated.NotBefore.After(t.at) {
 		reason = model.ReasonRestartBackoff
 	}
-	t.runs.setWaiting(&updated, reason, "dependencies satisfied")
+	t.runs.requeue(&updated, reason, "dependencies satisfied")
 }
 
 // idTimeLength is the length of the timestamp at the start of an ID.

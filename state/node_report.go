@@ -230,7 +230,10 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 
 // applyReadiness records and announces a change in a node's readiness. r.Ready must not be nil.
 func (t nodeRules) applyReadiness(n *model.Node, r *model.Report) {
-	if n.Ready == r.Ready.Ready && n.Reason == r.Ready.Reason && n.Message == r.Ready.Message {
+	if n.Ready == r.Ready.Ready && n.Reason == r.Ready.Reason && !t.isNews(n.Message, r.Ready.Message) {
+		if n.Message != r.Ready.Message {
+			n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
+		}
 		return
 	}
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/state/memdb"
+	"berth/state/prose"
 )
 
 // A reservation sets aside specific GPUs for a period of time. Its "holder" is the user or workspace that may use them.
@@ -445,7 +445,7 @@ func (t calendarRules) update(old *model.Reservation) (changed bool) {
 		}
 	}
 
-	if reflect.DeepEqual(r, old) {
+	if prose.Equal(r, old) { // Problem follows from the other fields
 		return false
 	}
 
@@ -454,7 +454,7 @@ func (t calendarRules) update(old *model.Reservation) (changed bool) {
 	if r.IsActive && !old.IsActive {
 		t.announce("started", r, fmt.Sprintf("started: %s until %s", t.describeGPUs(r), words.Time(r.Until)))
 	}
-	if r.Problem != old.Problem && r.Problem != "" {
+	if r.Problem != "" && usableGPUs(r) != usableGPUs(old) {
 		t.announce("incomplete", r, "is incomplete: "+r.Problem)
 	}
 	return true

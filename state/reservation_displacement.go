@@ -77,8 +77,8 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 		Text:   message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node)),
 	}
 	w.Message += ", so the run will be requeued" + describeGrace(run, grace)
-	endsSoon := !t.at.Before(deadline.Add(-endWarning))
-	if endsSoon {
+	w.IsFinal = !t.at.Before(deadline.Add(-endWarning))
+	if w.IsFinal {
 		w.Text = w.Advise("Save your work now")
 	}
 
@@ -92,7 +92,10 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 	updated.InTheWayOf = d.For.ID
 
 	// Warn the owner again only if something has changed. The end time doesn't matter once the stop is due.
-	sameWarning := oldWarning != nil && oldWarning.Message == w.Message && run.InTheWayOf == d.For.ID
+	sameWarning := oldWarning != nil && run.InTheWayOf == d.For.ID && !t.isNews(oldWarning.Message, w.Message)
+	if sameWarning && t.env.IgnoresProse {
+		sameWarning = oldWarning.IsFinal == w.IsFinal
+	}
 	announced := sameWarning && (stopNow || oldWarning.EndsAt.Equal(w.EndsAt))
 	if !announced {
 		t.runs.warn(&updated, w)

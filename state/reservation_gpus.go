@@ -287,6 +287,14 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 	return usable
 }
 
+// usableGPUs returns how many of a reservation's GPUs setGPUs has found usable.
+func usableGPUs(r *model.Reservation) (n int) {
+	for _, reserved := range r.Nodes {
+		n += len(reserved.GPUs) - len(reserved.Unusable)
+	}
+	return n
+}
+
 // withBetterGPUs returns a copy of old in which unusable GPUs are replaced. usable is how many usable GPUs old has. It
 // returns nil if the reservation should stay where it is, for example because no other choice has more usable GPUs.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {

@@ -311,12 +311,23 @@ func (t runRules) setWaiting(run *model.Run, reason, why string) {
 	t.setWaitingReason(run, reason, message.Plain(why), placeReserved)
 }
 
+// requeue is like setWaiting, but for a run that the caller has changed, so it stores the run in any case.
+func (t runRules) requeue(run *model.Run, reason, why string) {
+	const placeReserved = false
+	t.putWaiting(run, reason, message.Plain(why), placeReserved)
+}
+
 // setWaitingReason records why a run is still pending, and whether the scheduler has reserved a place for it.
 func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Text, placeReserved bool) {
-	if run.Reason == reason && run.Message == why.Message && run.PlaceReserved == placeReserved {
-		return
+	if run.Reason != reason || run.PlaceReserved != placeReserved || t.isNews(run.Message, why.Message) {
+		t.putWaiting(run, reason, why, placeReserved)
+	} else if run.Message != why.Message {
+		t.reword(run.ID, why)
 	}
+}
 
+// putWaiting stores a pending run with a new reason, and adds an event.
+func (t runRules) putWaiting(run *model.Run, reason string, why message.Text, placeReserved bool) {
 	n := *run
 	n.Reason = reason
 	n.Message = why.Message

@@ -3,6 +3,7 @@ package state
 import (
 	"reflect"
 
+	"berth/internal/message"
 	"berth/model"
 	"berth/state/billing"
 )
@@ -77,12 +78,14 @@ func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late 
 		t.setInstanceAccess(run, r)
 	}
 
-	if run.Reason != r.Reason || run.Message != r.Message {
+	if run.Reason != r.Reason || t.isNews(run.Message, r.Message) {
 		updated := *run
 		updated.Reason = r.Reason
 		updated.Message = r.Message
 		t.put(&updated)
 		t.addPressureEvent(run, &updated)
+	} else if run.Message != r.Message {
+		t.reword(run.ID, message.Plain(r.Message))
 	}
 }
 

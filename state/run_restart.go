@@ -297,7 +297,7 @@ func (t restarter) startNow(run *model.Run) {
 	n := *run
 	n.NotBefore = time.Time{}
 	n.Restarts = 0
-	t.runs.setWaiting(&n, model.ReasonWaitingForPlacement, "started early by "+t.env.Principal)
+	t.runs.requeue(&n, model.ReasonWaitingForPlacement, "started early by "+t.env.Principal)
 }
 
 // resetsCounts reports whether a finished run worked long enough to reset the counts of consecutive failures.

@@ -69,14 +69,21 @@ func (t volumeRules) applyFileState(v *model.Volume, r *model.VolumeReport) {
 		return
 	}
 
-	// A report with neither flag says why the node can't delete the volume yet. Record each new reason.
-	awaitsPurge := v.Purging && !v.IsLost()
-	if awaitsPurge && r.Message != v.Message {
-		updated := *v
-		updated.Reason = "purge_waits"
-		updated.Message = r.Message
+	// A report with neither flag says why the node can't delete the volume yet.
+	if !v.Purging || v.IsLost() {
+		return
+	}
+
+	updated := *v
+	updated.Reason = "purge_waits"
+	updated.Message = r.Message
+
+	startsWaiting := t.env.IgnoresProse && v.Reason != updated.Reason && r.Message != ""
+	if startsWaiting || t.isNews(v.Message, r.Message) {
 		t.put(&updated)
 		t.addEventOf("volume.purge_waits", &updated, updated.Reason, updated.Message)
+	} else if v.Reason == updated.Reason && v.Message != r.Message {
+		t.putProse(volumes, &updated)
 	}
 }
 

@@ -52,13 +52,15 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 	}
 	defer cancel()
 
+	firstMessage := inst.Message
 	for {
 		done, err := checkPhase(inst, v.Run(inst.Run), in.Phase)
 		if err != nil {
 			return nil, err
 		}
 
-		changed := in.After != 0 && inst.ModifyIndex > in.After
+		// A new message alone doesn't raise the modify index, but a client that shows progress wants to see it.
+		changed := in.After != 0 && (inst.ModifyIndex > in.After || inst.Message != firstMessage)
 		if done || changed {
 			return presentWithPrice(v, inst), nil
 		}

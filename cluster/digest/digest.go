@@ -1,6 +1,9 @@
 // Package digest detects state divergence between servers, whether from nondeterminism or memory corruption. Each
 // server checksums its entire state at the same log index, and the leader compares the results. This also catches
 // corruption in rows that are never written.
+//
+// The checksum leaves out prose (see package prose), because servers that applied an entry with different builds store
+// different words for it.
 package digest
 
 import (
@@ -98,7 +101,7 @@ func (d *Digester) Start(s *state.Store) {
 func (d *Digester) compute(snapshot *state.Snapshot, index uint64) {
 	start := time.Now()
 	sum := sha256.New()
-	err := snapshot.Write(stoppableWriter{sum, &d.stopped})
+	err := snapshot.WriteWithoutProse(stoppableWriter{sum, &d.stopped})
 	took := time.Since(start)
 	if err != nil && !errors.Is(err, errStopped) {
 		d.log.Error("failed to compute state digest", "index", index, "error", err)

@@ -6,8 +6,8 @@ package gate
 import "fmt"
 
 // Version is the newest cluster version that this binary supports. Increment it for the first format change after a
-// release.
-const Version = 1
+// version has been recorded (docs/internals/formats.md).
+const Version = 2
 
 // NewerDataError means that data is intact, but this binary is too old to read it.
 type NewerDataError struct {

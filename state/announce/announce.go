@@ -6,6 +6,7 @@
 package announce
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -42,10 +43,10 @@ type State interface {
 }
 
 // Annotate sets Event.Notification in the events of one log entry. Duplicate notifications, such as those for the ranks
-// of a gang, are sent only once.
-func Annotate(s State, events []model.Event) {
-	sent := map[dedupKey]*model.Notification{}
-	var sentEarlier map[dedupKey]bool // loaded on first use
+// of a gang, are sent only once. keyOf decides which ones are duplicates.
+func Annotate(s State, events []model.Event, keyOf KeyFunc) {
+	sent := map[Key]*model.Notification{}
+	var sentEarlier map[Key]bool // loaded on first use
 
 	for i := range events {
 		e := &events[i]
@@ -69,10 +70,10 @@ func Annotate(s State, events []model.Event) {
 		}
 
 		// Skip a notification that a recent log entry has already sent.
-		key := dedupKeyOf(e, n)
+		key := keyOf(e, n)
 		if isRepetitive(s, e) {
 			if sentEarlier == nil {
-				sentEarlier = findSentSince(s, e.At.Add(-repeatInterval))
+				sentEarlier = findSentSince(s, e.At.Add(-repeatInterval), keyOf)
 			}
 			if sentEarlier[key] {
 				continue
@@ -192,24 +193,50 @@ func isRepetitive(s State, e *model.Event) bool {
 	return e.Type == "run.waiting" || e.Type == "run.started_over" || e.Reason == model.ReasonUnresponsive || arrayTask
 }
 
-// dedupKey identifies a notification. Two notifications with the same key are duplicates.
-type dedupKey struct{ user, workspace, title, text string }
+// Key identifies a notification. Two notifications with the same key are duplicates.
+type Key struct{ user, workspace, subject, topic, detail string }
 
-func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
+// KeyFunc returns the key of an event's notification.
+type KeyFunc func(*model.Event, *model.Notification) Key
+
+// ByTopic is a KeyFunc that tells notifications apart by their recipient, their object and the event's codes.
+func ByTopic(e *model.Event, n *model.Notification) Key {
+	key := Key{user: n.User, workspace: e.Workspace, subject: e.Object, topic: e.Type, detail: e.Reason}
+
+	// The ranks of a gang and the tasks of an array are announced as one job.
+	if e.Object == e.Run || e.Object == e.Instance {
+		key.subject = cmp.Or(e.Job, e.Instance)
+	}
+
+	switch e.Type {
+	case "run.succeeded", "run.failed", "run.lost", "run.stopped": // each rank can end in its own way
+		key.topic = "run.ended"
+		key.detail = ""
+	case "run.stop_requested":
+		key.topic = "run.ends_soon"
+	case "run.waiting": // one notification covers all of the user's runs
+		key.subject = ""
+		key.detail = ""
+	}
+	return key
+}
+
+// ByWording is a KeyFunc that compares what notifications say. It's the rule for log entries of cluster version 1.
+func ByWording(e *model.Event, n *model.Notification) Key {
 	if n.User == "" {
 		// A notification without a user is for cluster admins. Its title may name only a node, so the text is needed
 		// to tell that node's GPUs apart.
-		return dedupKey{title: n.Title, text: n.Text}
+		return Key{topic: n.Title, detail: n.Text}
 	}
-	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
+	return Key{user: n.User, workspace: e.Workspace, topic: n.Title}
 }
 
 // findSentSince returns the keys of the notifications that earlier entries sent at or after the given time.
-func findSentSince(s State, at time.Time) map[dedupKey]bool {
-	sent := map[dedupKey]bool{}
+func findSentSince(s State, at time.Time, keyOf KeyFunc) map[Key]bool {
+	sent := map[Key]bool{}
 	for e := range s.EventsSince(at) {
 		if e.Notification != nil {
-			sent[dedupKeyOf(e, e.Notification)] = true
+			sent[keyOf(e, e.Notification)] = true
 		}
 	}
 	return sent

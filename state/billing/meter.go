@@ -71,7 +71,7 @@ type Meter struct {
 	ExtendedMS int64 `cbor:"850,keyasint,omitempty"`
 	// DenialCode and DenialMessage say why the last renewal was denied.
 	DenialCode    model.Code `cbor:"18,keyasint,omitempty"`
-	DenialMessage string     `cbor:"19,keyasint,omitempty"`
+	DenialMessage string     `cbor:"19,keyasint,omitempty" text:"prose"`
 
 	// Reference points for the times that the node reports.
 	AssignedAt      time.Time `cbor:"-"`                      // placement time, restored by SetAssignedTimes
@@ -80,9 +80,9 @@ type Meter struct {
 	AgeAtAdoptionMS int64     `cbor:"23,keyasint,omitempty"`  // unbilled age of a process that the run took over
 
 	// Idle, broken and startup time (meter_unused_time.go).
-	Unused        model.UnusedTime `cbor:"27,keyasint,omitzero"`  // as reported by the node
-	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"` // the part of Unused.IdleMS that's in the ledger
-	BrokenReason  string           `cbor:"29,keyasint,omitempty"` // describes the last GPU failure
+	Unused        model.UnusedTime `cbor:"27,keyasint,omitzero"`               // as reported by the node
+	ChargedIdleMS int64            `cbor:"28,keyasint,omitempty"`              // the part of Unused.IdleMS that's in the ledger
+	BrokenReason  string           `cbor:"29,keyasint,omitempty" text:"prose"` // describes the last GPU failure
 
 	// Paid calls made by an external run, which is work that runs outside the cluster (meter_steps.go).
 	Steps    []Step `cbor:"25,keyasint,omitempty"` // unfinished steps, oldest first

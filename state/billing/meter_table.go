@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/crc32"
 	"iter"
+	"reflect"
 	"slices"
 	"time"
 
@@ -99,6 +100,9 @@ func (t MeterTable) Delete(from memdb.ReadWriter, run string) {
 	meters := slices.Concat(p.meters[:at], p.meters[at+1:])
 	t.Table.Put(from, &meterPage{number: p.number, meters: meters})
 }
+
+// RowType returns the type of the rows that EncodeRows encodes.
+func (t MeterTable) RowType() reflect.Type { return reflect.TypeFor[Meter]() }
 
 // RowCount returns the number of meters, which is how many rows EncodeRows returns.
 func (t MeterTable) RowCount(txn *memdb.Txn) (n uint64) {

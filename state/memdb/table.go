@@ -2,6 +2,7 @@ package memdb
 
 import (
 	"iter"
+	"reflect"
 	"sync/atomic"
 )
 
@@ -53,6 +54,7 @@ type ReadWriter interface {
 // rows differently in memory than in snapshots.
 type AnyTable interface {
 	TableName() string
+	RowType() reflect.Type
 	Rows(*Txn) iter.Seq[any]
 	RowCount(*Txn) uint64
 	EncodeRows(*Txn) iter.Seq2[[]byte, error]
@@ -103,6 +105,9 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 
 // TableName implements AnyTable.
 func (t *Table[T]) TableName() string { return t.Name }
+
+// RowType returns the type of the rows that EncodeRows encodes.
+func (t *Table[T]) RowType() reflect.Type { return reflect.TypeFor[T]() }
 
 // RowCount returns the number of rows that EncodeRows yields.
 func (t *Table[T]) RowCount(txn *Txn) uint64 {
