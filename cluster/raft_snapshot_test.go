@@ -285,6 +285,9 @@ func TestRecoverAfterStopAndClockChange(t *testing.T) {
 		time.Sleep(time.Hour)
 		all := voters(t, nil)
 		c := leader(t, all)
+
+		// The command must be the log's last entry, so let the servers finish their start first.
+		time.Sleep(time.Second)
 		c.propose(initCluster(), system)
 		time.Sleep(time.Second)
 
