@@ -51,6 +51,8 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Go(func() { c.runLeaderWork(ctx, term) })
 	if c.cfg.Listen != "" {
 		work.Go(func() { c.runAutopilot(ctx) })
+	} else {
+		work.Go(func() { c.raiseVersionAlone(ctx) })
 	}
 	work.Wait()
 }

@@ -17,7 +17,6 @@ import (
 	"berth/cluster/autopilot"
 	"berth/cluster/link"
 	"berth/cluster/trust"
-	"berth/model"
 	"berth/state"
 )
 
@@ -213,7 +212,7 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 	next := autopilot.NextChange(servers, a.c.cfg.Timers.StabilizationTime)
 	if next.Kind == autopilot.NoChange {
 		// These are independent, so try both even if one fails.
-		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, servers))
+		return errors.Join(a.finishDemotions(ctx), a.c.raiseVersion(ctx, a.supportedVersion(servers)))
 	}
 
 	a.c.log.Info("updating Raft configuration", "server", next.ID, "address", next.Address, "change", string(next.Kind))
@@ -251,24 +250,8 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 	}
 }
 
-// raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
-// It also checks the servers' responses to pollServer, which are more recent than the versions in the state.
-func (a *autopilotLoop) raiseVersion(ctx context.Context, servers []autopilot.Server) error {
-	view := a.c.View()
-	supported := a.supportedVersion(servers)
-	if view.Cluster() == nil || supported <= view.Cluster().Version {
-		return nil
-	}
-	if obstacles := view.VersionObstacles(supported); obstacles != "" {
-		return nil
-	}
-
-	raise := &state.RaiseVersion{To: supported, Release: a.c.cfg.Version}
-	_, err := a.c.Propose(ctx, raise, state.Caller{Role: model.RoleSystem})
-	return err
-}
-
 // supportedVersion returns the newest state version that all servers support, or 0 if any server isn't responding.
+// It goes by the servers' responses to pollServer, which are more recent than the versions in the state.
 func (a *autopilotLoop) supportedVersion(servers []autopilot.Server) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
