@@ -12,6 +12,7 @@ import (
 	"berth/model"
 	"berth/model/snapshotfile"
 	"berth/state"
+	"berth/state/format0"
 )
 
 // File is a snapshot that's ready to be written: a header, followed by the encoded state. It can be written any number
@@ -68,6 +69,9 @@ func releaseOf(view state.View) string {
 	for n := range view.Nodes() {
 		if n.Role != model.NodeServer || n.Facts.ClusterVersion < view.Cluster().Version {
 			continue // a worker, or a server whose reported version is unknown or too old for this cluster
+		}
+		if format0.IsRelease(n.Facts.Version) {
+			continue // it hasn't reported since the upgrade, and its name would mark the file as format 0
 		}
 		noneYet := oldest.ClusterVersion == 0
 		if noneYet || n.Facts.ClusterVersion < oldest.ClusterVersion {

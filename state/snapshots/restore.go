@@ -14,6 +14,7 @@ import (
 	"berth/model"
 	"berth/model/snapshotfile"
 	"berth/state"
+	"berth/state/format0"
 )
 
 // Target is the cluster that's being restored.
@@ -65,7 +66,7 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 }
 
 // checkFile checks that the cluster can be restored from a snapshot file, and returns what that would do. Along the
-// way, it copies the file's encoded state to w.
+// way, it copies the file's encoded state to w, converted if it's in format 0.
 func checkFile(ctx context.Context, c Target, file io.Reader, w io.Writer) (*model.RestoreResult, error) {
 	r, err := snapshotfile.Open(file)
 	if err != nil {
@@ -99,9 +100,14 @@ func checkFile(ctx context.Context, c Target, file io.Reader, w io.Writer) (*mod
 			h.Name, h.Cluster)
 	}
 
+	content, err := format0.Open(r)
+	if err != nil {
+		return nil, err
+	}
+
 	// Load the snapshot into a scratch state, which verifies it.
 	saved := state.New()
-	if err := saved.Restore(io.TeeReader(r, w)); err != nil {
+	if err := saved.Restore(io.TeeReader(content, w)); err != nil {
 		// Errors from the file's reader or from the cluster are already worded for the user.
 		if userErr, ok := errors.AsType[*model.Error](err); ok {
 			return nil, userErr
