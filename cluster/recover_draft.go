@@ -35,7 +35,15 @@ type Draft struct {
 
 // OpenDraft starts a Draft in the data directory dataDir, where berthd must not be running. keys is the contents of
 // secret.key. The caller must call Discard when done.
-func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (_ *Draft, err error) {
+func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logger) (*Draft, error) {
+	return openDraft(ctx, dataDir, keys, log, checkServersLost)
+}
+
+// openDraft implements OpenDraft. checkServers returns an error if the draft must not replace the node's cluster.
+func openDraft(
+	ctx context.Context, dataDir string, keys []byte, log *slog.Logger,
+	checkServers func(ctx context.Context, dataDir string, authority *trust.Authority) error,
+) (_ *Draft, err error) {
 	d := &Draft{dataDir: dataDir, stop: func() error { return nil }}
 	dir := filepath.Join(dataDir, draftSubdir)
 	defer func() {
@@ -64,7 +72,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	if err != nil {
 		return nil, errors.New("key file is corrupt or isn't a berth secret.key")
 	}
-	if err := checkServersLost(ctx, dataDir, ring.Authority()); err != nil {
+	if err := checkServers(ctx, dataDir, ring.Authority()); err != nil {
 		return nil, err
 	}
 

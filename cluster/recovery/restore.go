@@ -70,27 +70,31 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	return draft.Install()
 }
 
-// loadSnapshot initializes the draft as an empty cluster, and then restores the snapshot into it.
+// loadSnapshot restores a snapshot from the source into the draft.
 func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
-	empty := &state.InitCluster{
-		ID:        rand.Text(),
-		Name:      "draft",
-		Workspace: rand.Text(),
-		Version:   min(snapshot.Header.Version, state.Version),
-	}
-	if err := propose(ctx, draft, empty); err != nil {
-		return err
-	}
-
 	r, w := io.Pipe()
 	defer r.Close()
 	go func() {
 		err := backupstore.OpenSnapshots(o.Source, draft).Load(ctx, snapshot, w)
 		w.CloseWithError(err)
 	}()
+	return restoreInto(ctx, draft, &snapshot.Header, r)
+}
+
+// restoreInto initializes the draft as an empty cluster, and then restores a snapshot file with the given header.
+func restoreInto(ctx context.Context, draft *cluster.Draft, header *model.SnapshotHeader, file io.Reader) error {
+	empty := &state.InitCluster{
+		ID:        rand.Text(),
+		Name:      "draft",
+		Workspace: rand.Text(),
+		Version:   min(header.Version, state.Version),
+	}
+	if err := propose(ctx, draft, empty); err != nil {
+		return err
+	}
 
 	caller := state.Caller{Role: model.RoleClusterAdmin, Principal: "root", RequestID: rand.Text()}
-	_, err := snapshots.Restore(ctx, draft, caller, r)
+	_, err := snapshots.Restore(ctx, draft, caller, file)
 	return err
 }
 

@@ -15,6 +15,11 @@ func configCommand() *cobra.Command {
 
 	check := &cobra.Command{Use: "check", Short: "Validate the configuration and print its values", Args: cobra.NoArgs}
 	withConfig(check, func(cmd *cobra.Command, c config.Config) error {
+		// The package's installer leaves the old berthd running if this command fails. That berthd has to save the
+		// snapshot for the upgrade.
+		if err := refuseFormat0(c.DataDir); err != nil {
+			return err
+		}
 		if err := checkConfigFiles(c); err != nil {
 			return err
 		}

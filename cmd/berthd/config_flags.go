@@ -1,12 +1,15 @@
 package main
 
 import (
+	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"berth/daemon/config"
+	"berth/internal/message"
 	"berth/internal/webproxy"
 )
 
@@ -58,6 +61,17 @@ func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 		if _, err := os.Stat(path); err == nil {
 			fileRequired = true
 		}
-		return config.Load(version, path, fileRequired, os.LookupEnv, flags)
+
+		c, err := config.Load(version, path, fileRequired, os.LookupEnv, flags)
+		if err == nil {
+			return c, nil
+		}
+
+		// The example config of format 0 is invalid now. Its operator must see the upgrade steps before she fixes the
+		// file and restarts berthd, because they begin with the old berthd.
+		if refusal := refuseFormat0(c.DataDir); refusal != nil {
+			return c, fmt.Errorf("%s\n\n%w", strings.Join(message.Of(err).Lines(), "\n"), refusal)
+		}
+		return c, err
 	}
 }

@@ -23,7 +23,7 @@ You don't need this if the servers have a DNS name
 (berth admin cluster set --server-addresses).`,
 		Example: "  berthd connect 10.1.0.1\n  berthd connect berth.example.org:7181",
 	}
-	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
+	return withConfig(cmd, withReadableData(func(cmd *cobra.Command, cfg config.Config) error {
 		// Print the result for each address even if the command fails.
 		probes, err := cluster.Connect(cmd.Context(), cfg.DataDir, cmd.Flags().Args())
 		for _, p := range probes {
@@ -35,5 +35,5 @@ You don't need this if the servers have a DNS name
 
 		fmt.Fprintln(cmd.OutOrStdout(), "berthd will connect in a few seconds\nTo check: berth status")
 		return nil
-	})
+	}))
 }

@@ -13,17 +13,32 @@ import (
 	"berth/daemon/config"
 	"berth/internal/durablefile"
 	"berth/internal/message"
+	"berth/state/format0"
 )
 
 // lockFile is the file in the data directory that berthd locks. It contains the holder's PID.
 const lockFile = "lock"
 
-// lockDataDir is like lockDir, but first checks that this berthd isn't too old for the data.
+// lockDataDir is like lockDir, but first checks that this berthd can read the data.
 func lockDataDir(dir string) (unlock func(), err error) {
-	if _, err := readDataVersion(dir); err != nil {
+	if err := checkReadableData(dir); err != nil {
 		return nil, err
 	}
-	return lockDir(dir)
+	unlock, err = lockDir(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	// The directory can still name the berthd of format 0 if it has no Raft log. That name must not mark the next log.
+	recorded, err := readDataVersion(dir)
+	if err == nil && format0.IsRelease(recorded.Release) {
+		err = forgetDataVersion(dir)
+	}
+	if err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
 }
 
 // errDirInUse is the cause of lockDir's error if another process holds the lock.

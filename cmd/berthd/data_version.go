@@ -53,10 +53,20 @@ func readDataVersion(dir string) (dataVersion, error) {
 	return v, nil
 }
 
-// withReadableData wraps run so that it fails if this berthd is too old for the data directory.
+// checkReadableData returns an error if the data directory is too new or too old for this berthd. It doesn't modify the
+// directory.
+func checkReadableData(dir string) error {
+	if _, err := readDataVersion(dir); err != nil {
+		return err
+	}
+	return refuseFormat0(dir)
+}
+
+// withReadableData wraps run so that it fails if this berthd can't read the data directory. A command that stops a
+// running berthd needs this check first, because the new berthd wouldn't start in its place.
 func withReadableData(run runFunc) runFunc {
 	return func(cmd *cobra.Command, cfg config.Config) error {
-		if _, err := readDataVersion(cfg.DataDir); err != nil {
+		if err := checkReadableData(cfg.DataDir); err != nil {
 			return err
 		}
 		return run(cmd, cfg)

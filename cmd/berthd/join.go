@@ -68,7 +68,7 @@ even if the token was already used or has expired.`,
 		return flagErr
 	})
 
-	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
+	return withConfig(cmd, withReadableData(func(cmd *cobra.Command, cfg config.Config) error {
 		token, err := readJoinToken(cmd, cmd.Flags().Arg(0), tokenFile)
 		if err != nil {
 			return err
@@ -94,7 +94,7 @@ even if the token was already used or has expired.`,
 			fmt.Fprintf(out, "Moved the old cluster's data to %s (safe to delete)\n", joined.MovedTo)
 		}
 		return nil
-	})
+	}))
 }
 
 // checkCommandLine returns an error if a join token appears anywhere on the command line, where other users may

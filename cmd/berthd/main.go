@@ -65,6 +65,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 		rejoinCommand(),
 		connectCommand(),
 		restoreCommand(),
+		upgradeCommand(),
 		saveKeyCommand(),
 		backupsCommand(),
 		versionCommand(),

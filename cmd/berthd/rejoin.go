@@ -27,7 +27,7 @@ Under systemd, berthd restarts automatically. Otherwise, stop it first and start
 afterward.`,
 		Example: "  berthd rejoin\n  berthd rejoin 10.0.0.1:7181",
 	}
-	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
+	return withConfig(cmd, withReadableData(func(cmd *cobra.Command, cfg config.Config) error {
 		joined, err := joinNode(cmd, cfg, "" /* no token */)
 		if err != nil {
 			return err
@@ -36,5 +36,5 @@ afterward.`,
 			"Moved the old files to %s (safe to delete once berthd is healthy)\n",
 			joined.Cluster, joined.Role, joined.MovedTo)
 		return nil
-	})
+	}))
 }

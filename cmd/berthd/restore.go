@@ -56,7 +56,7 @@ afterward.`,
 		"allow servers to mount volumes backed up from workers (unsafe after a breach)")
 	flags.DurationVar(&opts.Wait, "wait", recovery.DefaultWait, "how long to wait for the other nodes to connect")
 
-	return withConfig(cmd, func(cmd *cobra.Command, c config.Config) (err error) {
+	return withConfig(cmd, withReadableData(func(cmd *cobra.Command, c config.Config) (err error) {
 		if *keyFile == "" {
 			return message.Errorf("--key-file is required").Advise("Pass your saved copy of the cluster's secret.key")
 		}
@@ -95,7 +95,7 @@ afterward.`,
 		}
 		cmd.Println("Start berthd to continue")
 		return nil
-	})
+	}))
 }
 
 // describeRestore prints which snapshot is about to be restored and what the consequences are.
