@@ -261,13 +261,20 @@ func TestInstallScript(t *testing.T) {
 
 // TestReleaseNotes checks that a release gets its own section of CHANGELOG.md, and can't be built without one.
 func TestReleaseNotes(t *testing.T) {
-	out, err := exec.Command("package/notes.sh", "v0.1.0").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(out), "# berth v0.1.0\n\nThe first release.") {
-		t.Errorf("the notes of v0.1.0: %v\n%s", err, out)
+	out, err := exec.Command("package/notes.sh", "v0.0.1").CombinedOutput()
+	if err != nil || !strings.HasPrefix(string(out), "# berth v0.0.1\n") || !strings.Contains(string(out), "`ssh_listen`") {
+		t.Errorf("the notes of v0.0.1: %v\n%s", err, out)
 	}
 	if !strings.Contains(string(out), "\n## Known limitations\n") || strings.Contains(string(out), ".md)") {
 		t.Errorf("want the known limitations, and no relative links:\n%s", out)
 	}
+
+	// A build of any other commit gets the newest section, and only that.
+	out, err = exec.Command("package/notes.sh", "0123abc-dirty").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "These changes came after commit") || strings.Contains(string(out), "`ssh_listen`") {
+		t.Errorf("the notes of a build between releases: %v\n%s", err, out)
+	}
+
 	if out, err := exec.Command("package/notes.sh", "v0.0.9").CombinedOutput(); err == nil {
 		t.Errorf("a release without a section has the notes:\n%s", out)
 	}

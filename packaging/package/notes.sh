@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints the release notes of a version, which are its section of CHANGELOG.md and the known limitations.
-# A build between releases gets the newest section.
+# Prints the release notes of a version, which are how to install it, its section of CHANGELOG.md and the known
+# limitations. A build between releases gets the newest section.
 #
 #   notes.sh VERSION
 set -euo pipefail
@@ -13,5 +13,9 @@ if [[ -z $notes ]]; then
 	echo "notes.sh: CHANGELOG.md has no \"## $section\" section. Add the release notes there" >&2
 	exit 1
 fi
+# shellcheck disable=SC2016 # the backquotes are Markdown
+intro='To install or upgrade, download the release files to one directory and run `sh install.sh` there as root.
+If you skip versions, first follow their steps in CHANGELOG.md.'
 # Relative links lead nowhere outside the repository, so only their text stays.
-printf '# berth %s\n%s\n\n#%s\n' "$1" "$notes" "$(<docs/limitations.md)" | sed -E 's/\[([^]]*)\]\([^):]*\)/\1/g'
+printf '# berth %s\n\n%s\n%s\n\n#%s\n' "$1" "$intro" "$notes" "$(<docs/limitations.md)" |
+	sed -E 's/\[([^]]*)\]\([^):]*\)/\1/g'
