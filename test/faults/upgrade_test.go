@@ -12,19 +12,16 @@ import (
 	"sync"
 	"testing"
 
-	"berth/state"
 	"berth/test/releases"
 	"berth/test/support/hosts"
 	"berth/test/support/nextversion"
 )
 
-// upgradeTest is a cluster whose hosts change between the latest release and a newer version.
+// upgradeTest is a cluster whose hosts change between the latest release and a newer version. The newer one comes from
+// package nextversion, so it always has features that the release lacks. test/releases upgrades to the real source.
 type upgradeTest struct {
 	*faultTest
 	old, next build
-	// isMadeUp says that the source has the cluster version of the release. Then next is built by the package
-	// nextversion, which adds a cluster version with a setting and a command.
-	isMadeUp bool
 }
 
 // build is a folder with the programs of one version.
@@ -65,15 +62,13 @@ func newUpgradeTest(t *testing.T) *upgradeTest {
 		t.Fatal(err)
 	}
 	tr := &upgradeTest{
-		old: build{t.TempDir(), release.Version, release.ClusterVersion}, next: build{bin, "dev", state.Version},
-		isMadeUp: release.ClusterVersion == state.Version,
+		old:  build{t.TempDir(), release.Version, release.ClusterVersion},
+		next: build{t.TempDir(), "dev", nextversion.ClusterVersion},
 	}
-	err = release.Build(t.Context(), tr.old.bin)
-	if err == nil && tr.isMadeUp {
-		tr.next = build{t.TempDir(), "dev", nextversion.ClusterVersion}
-		err = nextversion.Build(tr.next.bin)
+	if err := release.Build(t.Context(), tr.old.bin); err != nil {
+		t.Fatal(err)
 	}
-	if err != nil {
+	if err := nextversion.Build(tr.next.bin); err != nil {
 		t.Fatal(err)
 	}
 	tr.faultTest = newFaultTest(t)
@@ -108,17 +103,15 @@ func (tr *upgradeTest) upgradeLeaderFirst() {
 	tr.install(tr.next, leader)
 	tr.berth(leader, "admin", "cluster", "set", "--hold-version=false")
 	tr.waitForClusterVersion(tr.next)
-	if tr.isMadeUp {
-		for _, feature := range madeUpFeatures {
-			tr.berth(leader, feature...)
-		}
-		tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
-			if !tr.hasMadeUpFact(leader) {
-				return errors.New("the worker hasn't reported the fact of the new version")
-			}
-			return nil
-		}))
+	for _, feature := range madeUpFeatures {
+		tr.berth(leader, feature...)
 	}
+	tr.must(nil, hosts.Eventually(tr.Context(), func(context.Context) error {
+		if !tr.hasMadeUpFact(leader) {
+			return errors.New("the worker hasn't reported the fact of the new version")
+		}
+		return nil
+	}))
 }
 
 // install restarts one host after the other with a build, and waits after each host for what the page names.
@@ -170,9 +163,6 @@ var madeUpFeatures = [][]string{{"admin", "cluster", "set", "--motto", "onward"}
 func (tr *upgradeTest) checkFeaturesOff(h *hosts.Host, obstacle string) {
 	tr.Helper()
 	tr.waitForClusterVersion(tr.old)
-	if !tr.isMadeUp {
-		return
-	}
 	if tr.hasMadeUpFact(h) {
 		tr.Errorf("%s has a fact of the new version before the end of the upgrade", h.Name)
 	}
