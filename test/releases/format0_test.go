@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"berth/model"
 	"berth/state/format0"
 	"berth/test/support/hosts"
 	"berth/test/support/tier"
@@ -83,6 +85,54 @@ func TestFormat0Cluster(t *testing.T) {
 
 	l.checkContainersSurvived()
 	l.check()
+}
+
+// TestFormat0Bucket restores a node that has lost its Raft log from a bucket that format 0 has written.
+func TestFormat0Bucket(t *testing.T) {
+	tier.Full(t, "hosts")
+	tier.Invariant(t)
+	t.Parallel()
+	l := newLab(t, buildFormat0(t, format0.Commit), 1)
+	t.Cleanup(l.installNew)
+	l.fillCluster()
+	l.fillNotebook()
+
+	h := l.host(0)
+	h.Env = append(h.Env, "AWS_ACCESS_KEY_ID=access", "AWS_SECRET_ACCESS_KEY=secret")
+	key := filepath.Join(l.TempDir(), "secret.key")
+	_, err := h.Berthd(t.Context(), "save-key", key)
+	l.must(err)
+
+	old, err := h.Client().Cluster(t.Context())
+	l.must(err)
+	bucket := old.Bucket.URL
+
+	// Wait for a snapshot with a last change, which also has everything before it.
+	l.run(l.root(), "workspace create --slug last")
+	const workspaces = 3
+	l.must(hosts.Eventually(t.Context(), func(ctx context.Context) error {
+		file := filepath.Join(l.TempDir(), "latest.snapshot")
+		save := h.NetworkCommand(ctx, filepath.Join(bin, "berthd"), "backups", "snapshot", bucket, file, "--key-file", key)
+		if out, err := save.CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+
+		header := query[model.SnapshotHeader](l, Client{Bin: bin, Host: h}, "admin cluster snapshot inspect "+file)[0]
+		if header.Contents.Workspaces != workspaces {
+			return fmt.Errorf("the latest snapshot has %+v", header.Contents)
+		}
+		return nil
+	}))
+
+	h.Kill()
+	l.must(os.RemoveAll(filepath.Join(h.Data(), "raft")))
+	l.installNew()
+	_, err = h.Berthd(t.Context(), "restore", bucket, "--key-file", key, "--take-over", "--yes")
+	l.must(err)
+	l.must(StartHost(t.Context(), h))
+
+	l.checkAccess()
+	l.checkNotebook()
 }
 
 // installNew installs the new programs on all hosts. A failed test needs that too, because the berthd of format 0 lacks
