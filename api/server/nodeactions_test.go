@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -77,6 +78,36 @@ func TestWaitForNode(t *testing.T) {
 		r.Report(model.Report{Runs: []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseStopped}}})
 		if n := decode[model.Node](t, <-got, 200); len(n.Runs) > 1 || len(n.Runs) == 1 && n.Runs[0].Phase != model.PhaseStopped {
 			t.Errorf("%+v", n.Runs)
+		}
+	})
+}
+
+// A new message for the same reason doesn't raise the modify index, but it ends a wait for changes.
+func TestWaitSeesNewMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		inst := r.instance("one")
+		r.Place(inst.Run)
+		run := r.View().Run(inst.Run)
+		report := func(message string) {
+			r.Report(model.Report{Runs: []model.RunReport{
+				{Run: run.ID, Epoch: run.Epoch, Phase: model.PhasePulling, Reason: "pulling_image", Message: message},
+			}})
+		}
+		report("layer 1")
+		index := r.View().Instance(inst.ID).ModifyIndex
+
+		start := time.Now()
+		got := make(chan testResponse, 1)
+		go func() {
+			got <- r.request("GET", fmt.Sprintf("instances/%s/wait?phase=running&timeout=1m&after=%d", inst.ID, index), "")
+		}()
+		synctest.Wait()
+		report("layer 2")
+
+		shown := decode[model.Instance](t, <-got, 200)
+		if shown.Message != "layer 2" || shown.ModifyIndex != index || time.Since(start) > 0 {
+			t.Errorf("after %s: the message is %q at index %d, want index %d", time.Since(start), shown.Message, shown.ModifyIndex, index)
 		}
 	})
 }

@@ -57,6 +57,10 @@ func (s *server) catchUp() (res state.Result) {
 // later.
 func (w *world) commit(by state.Caller, cmd state.Command) state.Result {
 	s := w.leader
+	cmd, by, err := s.store.View().FitToVersion(cmd, by)
+	if err != nil {
+		w.t.Fatalf("seed %d: %v", w.seed, err)
+	}
 	entry, err := state.Encode(cmd, by, s.wall())
 	if err != nil {
 		w.t.Fatalf("seed %d: %v", w.seed, err)

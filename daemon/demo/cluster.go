@@ -76,6 +76,11 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	}
 
 	c.prepare(view, by, cmd)
+	cmd, by, err := view.FitToVersion(cmd, by)
+	if err != nil {
+		return state.Result{}, err
+	}
+
 	entry, err := state.Encode(cmd, by, now)
 	if err != nil {
 		return state.Result{}, err

@@ -20,7 +20,7 @@ func TestNewerSnapshot(t *testing.T) {
 			state.Caller{Role: model.RoleNode, Principal: node})
 	}
 	lines := bytes.SplitAfterN(c.save(t), []byte("\n"), 4)
-	header := bytes.Replace(bytes.Join(lines[:2], nil), []byte(`"version":1,`), []byte(`"version":99,"added_later":true,`), 1)
+	header := bytes.Replace(bytes.Join(lines[:2], nil), fmt.Appendf(nil, `"version":%d,`, state.Version), []byte(`"version":99,"added_later":true,`), 1)
 	file := append(fmt.Appendf(header, "%x\n", sha256.Sum256(header)), lines[3]...)
 	before := c.store.View().Index()
 	_, err := Restore(t.Context(), c, admin, bytes.NewReader(file))

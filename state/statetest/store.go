@@ -32,8 +32,17 @@ func Admin(name string) state.Caller {
 func Node(id string) state.Caller { return state.Caller{Role: model.RoleNode, Principal: id} }
 
 // Propose encodes a command as the next log entry and applies it. Like cluster.Cluster.Propose, it returns a rejection
-// both in the result and as the error.
+// both in the result and as the error. A new cluster gets the newest cluster version, unless the command names one.
 func (s *Store) Propose(cmd state.Command, by state.Caller, at time.Time) (state.Result, error) {
+	if first, ok := cmd.(*state.InitCluster); ok && first.Version == 0 {
+		first.Version = state.Version
+	}
+
+	cmd, by, err := s.View().FitToVersion(cmd, by)
+	if err != nil {
+		return state.Result{}, err
+	}
+
 	entry, err := state.Encode(cmd, by, at)
 	if err != nil {
 		return state.Result{}, err

@@ -314,6 +314,11 @@ func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller
 func (l *lab) apply(by state.Caller, cmd state.Command) (result state.Result, err error) {
 	view := l.View()
 	l.leader.Prepare(view, by, cmd)
+	cmd, by, err = view.FitToVersion(cmd, by)
+	if err != nil {
+		return result, err
+	}
+
 	entry, err := state.Encode(cmd, by, l.now)
 	if err != nil {
 		return result, err
