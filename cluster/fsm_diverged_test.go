@@ -76,6 +76,53 @@ func TestDivergedServerStops(t *testing.T) {
 	})
 }
 
+// A server that applied entries with another build, before an upgrade, has other words in its state. It goes on.
+func TestOtherWordsAreNotDiverged(t *testing.T) {
+	onMemnet(t, func(t *testing.T) {
+		all := startThree(t)
+		first := leader(t, all)
+		first.propose(createWorkspace("ws-words"), admin)
+
+		upgraded := without(all, first)[0]
+		view, err := upgraded.Consistent(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		upgraded.fsm.digests.Wait()
+		events, err := view.Events("")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for e := range events {
+			e.Message = "In other words, " + e.Message
+		}
+
+		// Write until both servers have a digest of the same later state.
+		var sums []string
+		for i := 0; sums == nil; i++ {
+			first.propose(&state.UpdateWorkspace{ID: "ws-default", Description: new(fmt.Sprint(i))}, admin)
+			for _, own := range upgraded.fsm.digests.Latest() {
+				for _, other := range first.fsm.digests.Latest() {
+					if own.Index == other.Index && own.Index > view.Index() {
+						sums = []string{own.Sum, other.Sum}
+					}
+				}
+			}
+		}
+		if sums[0] != sums[1] {
+			t.Errorf("the digests differ: %v", sums)
+		}
+
+		// The leader compares the digests each time that it has polled the servers.
+		time.Sleep(time.Minute) // simulated
+		select {
+		case err := <-upgraded.ended:
+			t.Errorf("the server stopped: %v", err)
+		default:
+		}
+	})
+}
+
 // A server that has to stop and doesn't answer doesn't keep the leader from watching the other servers.
 func TestDivergedServerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
