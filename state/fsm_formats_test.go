@@ -2,9 +2,12 @@ package state
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +16,7 @@ import (
 
 	"berth/model"
 	"berth/state/memdb"
+	"berth/state/prose"
 	"berth/test/formats"
 )
 
@@ -45,34 +49,74 @@ type keptLog struct {
 // TestKeptLogs requires that the logs of all releases lead to the same state as in the release, apart from prose.
 // Servers of two releases apply the same log, and they compare their states as soon as both have the newer release.
 func TestKeptLogs(t *testing.T) {
-	record := func() []byte {
-		files, err := filepath.Glob("testdata/transcripts/*.txt")
+	keptFormats.Freeze(t, "logs.cbor", func() []byte { return recordTranscripts(t) })
+	keptFormats.ForEachRelease(t, "logs.cbor", func(release string, content []byte) {
+		replayAll(t, release, content)
+	})
+}
+
+// recordTranscripts returns the encoded logs of all transcripts.
+func recordTranscripts(t *testing.T) []byte {
+	var logs []keptLog
+	for _, file := range must(filepath.Glob("testdata/transcripts/*.txt")) {
+		logs = append(logs, recordLogs(t, filepath.Base(file), string(must(os.ReadFile(file))))...)
+	}
+	return must(memdb.Marshal(logs))
+}
+
+// replayAll replays what recordTranscripts returned in a release.
+func replayAll(t *testing.T, release string, content []byte) {
+	var logs []keptLog
+	if err := memdb.Unmarshal(content, &logs); err != nil || len(logs) == 0 {
+		t.Fatalf("%d logs of %s: %v", len(logs), release, err)
+	}
+
+	previous := map[string]*Store{} // the last replay of each transcript
+	for _, log := range logs {
+		s, err := log.start(previous[log.Name])
+		if err == nil {
+			previous[log.Name] = s
+			err = log.replayOn(t, s)
+		}
 		if err != nil {
+			t.Errorf("the log of %s in %s: %v\n"+
+				"Let the changed rule depend on a new field, so that old entries keep their meaning (docs/internals/formats.md)",
+				log.Name, release, err)
+		}
+	}
+}
+
+// TestAuditCodesAreKept checks the chained fields of audit records that come from Go's names and the order of fields,
+// also for the commands that no kept log has. renames.txt doesn't apply to them.
+func TestAuditCodesAreKept(t *testing.T) {
+	keptFormats.ForEachRelease(t, "state.json", func(release string, content []byte) {
+		var kept formats.Description
+		if err := json.Unmarshal(content, &kept); err != nil {
 			t.Fatal(err)
 		}
-		var logs []keptLog
-		for i, file := range files {
-			if testing.Short() && i%10 != 0 { // recording takes two snapshots after each command
-				continue
-			}
-			logs = append(logs, recordLogs(t, filepath.Base(file), string(must(os.ReadFile(file))))...)
-		}
-		return must(memdb.Marshal(logs))
-	}
-	keptFormats.ForEachRelease(t, "logs.cbor", record, func(release string, content []byte) {
-		var logs []keptLog
-		if err := memdb.Unmarshal(content, &logs); err != nil || len(logs) == 0 {
-			t.Fatalf("%d logs of %s: %v", len(logs), release, err)
-		}
-		for _, log := range logs {
-			if err := log.replay(t); err != nil {
-				t.Errorf("the log of %s in %s: %v\n"+
-					"Let the changed rule depend on a new field, so that old entries keep their meaning (docs/internals/formats.md)",
-					log.Name, release, err)
+		for number, action := range auditActions {
+			command, existed := kept.Parts[fmt.Sprint("command ", number)]
+			want := strings.ToLower(wordStart.ReplaceAllString(command.Name, "_$0"))
+			if existed && action != want {
+				t.Errorf("command %d has the action %s, but in %s it had %s", number, action, release, want)
 			}
 		}
 	})
+
+	// commandTarget takes the first field, and keys never change.
+	for _, kind := range commandKinds {
+		command := kind.body.Elem()
+		for field := range command.Fields() {
+			isTarget := field.Index[0] == 0 && field.Type.Kind() == reflect.String
+			mustBeTarget := strings.HasPrefix(field.Tag.Get("cbor"), "1,") && field.Type.Kind() == reflect.String
+			if isTarget != mustBeTarget {
+				t.Errorf("%s.%s has moved: the target of an audit record is the string with CBOR key 1", command, field.Name)
+			}
+		}
+	}
 }
+
+var wordStart = regexp.MustCompile(`\B[A-Z]`)
 
 // recordLogs plays a transcript. Some of its commands change the state without an entry; the next log then continues
 // with the snapshot of the changed state.
@@ -102,12 +146,55 @@ func recordLogs(t *testing.T, name, transcript string) (logs []keptLog) {
 }
 
 func (l *keptLog) replay(t *testing.T) error {
+	s, err := l.start(nil)
+	if err != nil {
+		return err
+	}
+	return l.replayOn(t, s)
+}
+
+// start returns the state before the log's entries. previous is the replay of the log that this one continues, or nil.
+//
+// The rules of cluster version 1 compare new messages with stored ones, so they only ignore wording if one build wrote
+// both (docs/internals/formats.md). Such a log therefore continues with the words of the previous replay. Logs of later
+// versions start with the release's own words.
+func (l *keptLog) start(previous *Store) (*Store, error) {
 	s := New()
-	if len(l.Start) > 0 {
-		if err := s.Restore(bytes.NewReader(l.Start)); err != nil {
-			return err
+	if len(l.Start) == 0 {
+		return s, nil
+	}
+	if err := s.Restore(bytes.NewReader(l.Start)); err != nil {
+		return nil, err
+	}
+	if previous == nil || isAtVersion2(s.View()) {
+		return s, nil
+	}
+
+	db := s.db.Load()
+	txn := db.Begin()
+	for _, table := range savedTables {
+		filter := prose.FilterFor(table.RowType())
+		if filter == nil {
+			continue
+		}
+
+		reworded := map[string][]byte{} // the previous replay's rows, keyed by all but their prose
+		for row, err := range table.EncodeRows(previous.View().txn) {
+			reworded[string(must(filter.Append(nil, must(row, err))))] = row
+		}
+		for row, err := range table.EncodeRows(s.View().txn) {
+			if same := reworded[string(must(filter.Append(nil, must(row, err))))]; same != nil {
+				must(0, table.DecodeRow(snapshotTx{txn}, same))
+			}
 		}
 	}
+	restoreAssignedTimes(txn)
+	db.Commit(txn)
+	return s, nil
+}
+
+// replayOn applies the log's entries to its starting state, and compares the result with the release's.
+func (l *keptLog) replayOn(t *testing.T, s *Store) error {
 	for _, e := range l.Entries {
 		if _, err := s.Apply(e.Index, e.Data); err != nil {
 			return err

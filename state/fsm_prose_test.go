@@ -273,3 +273,23 @@ func (s *scrambler) scrambleString(v reflect.Value, kind prose.Kind, name string
 		v.SetString(fmt.Sprint(marker, s.replaced))
 	}
 }
+
+// A new message for the same reason reaches the run, its instance and its gang, but modifies none of them.
+func TestNewMessageIsNoModification(t *testing.T) {
+	tx := scratch(t)()
+	tx.env.IgnoresProse = true
+	run := &model.Run{ID: "r1", Instance: "rank", Phase: model.PhasePending, Reason: "waiting", Message: "old", ModifyIndex: 1}
+	runs.Put(tx.Txn, run)
+	instances.Put(tx.Txn, &model.Instance{ID: "gang", Name: "gang", Run: "r1", Message: "old", ModifyIndex: 1})
+	instances.Put(tx.Txn, &model.Instance{ID: "rank", Name: "rank", Run: "r1", Group: "gang", Message: "old", ModifyIndex: 1})
+
+	tx.runs.setWaiting(run, "waiting", "new")
+	if got := runs.Get(tx, "id", "r1"); got.Message != "new" || got.ModifyIndex != 1 || len(tx.events) > 0 {
+		t.Errorf("the run has the message %q at index %d, and there are %d events", got.Message, got.ModifyIndex, len(tx.events))
+	}
+	for _, id := range []string{"rank", "gang"} {
+		if got := instances.Get(tx, "id", id); got.Message != "new" || got.ModifyIndex != 1 {
+			t.Errorf("%s has the message %q at index %d", id, got.Message, got.ModifyIndex)
+		}
+	}
+}

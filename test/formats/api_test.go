@@ -13,8 +13,8 @@ import (
 
 const store = Store("testdata")
 
-// TestKeptAPI requires that the native API serves the clients of all releases. TestPublishedDocuments keeps the
-// document equal to the API.
+// TestKeptAPI requires that a script for the native API of any release still works, or that the changelog says what
+// to change. TestPublishedDocuments keeps the document equal to the API.
 func TestKeptAPI(t *testing.T) {
 	document, err := os.ReadFile("../../docs/openapi/native.json")
 	if err != nil {
@@ -22,8 +22,11 @@ func TestKeptAPI(t *testing.T) {
 	}
 	now := describeAPI(t, document)
 	wantParts(t, now, "POST /berth/v1/instances request.name", "GET /berth/v1/nodes/{} 200.facts.kernel", "GET /berth/v1/nodes query limit")
-	store.ForEachRelease(t, "openapi.json", func() []byte { return document }, func(release string, kept []byte) {
-		for _, problem := range Compare(describeAPI(t, kept), now) {
+	store.Freeze(t, "openapi.json", func() []byte { return document })
+
+	removed := readRemovals(t)
+	store.ForEachRelease(t, "openapi.json", func(release string, kept []byte) {
+		for _, problem := range removed.compareAPI(describeAPI(t, kept), now) {
 			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
 		}
 	})

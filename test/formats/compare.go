@@ -65,7 +65,7 @@ func compareKept(old, now Part, exists bool) string {
 	case old.IsRestriction && (!exists || isLooser(old, now)):
 		return ""
 	case !exists:
-		return "is gone, but the release's data or programs have it: put it back; if only a name in Go has changed, add a line to test/formats/testdata/renames.txt"
+		return "is gone: put it back, or add a line to renames.txt (only a name in Go has changed) or removed.txt (it isn't stored) in test/formats/testdata"
 	case now.Name != old.Name:
 		return fmt.Sprintf("is %s now: a new meaning needs a number that was never used; "+
 			"if only the name has changed, add a line to test/formats/testdata/renames.txt", now.Name)

@@ -37,21 +37,27 @@ func (s Store) write(release, name string, content []byte) error {
 	return errors.Join(err, compressor.Close(), file.Close())
 }
 
-// ForEachRelease calls check with the file of each release. record returns the file of the present source, which is
-// written if freeze.sh runs the test, and which stands in for a release while there is none.
-func (s Store) ForEachRelease(t testing.TB, name string, record func() []byte, check func(release string, content []byte)) {
+// Freeze writes the file that record returns for the present source, if freeze.sh runs the test.
+func (s Store) Freeze(t testing.TB, name string, record func() []byte) {
 	t.Helper()
-	if release := os.Getenv(freezeVariable); release != "" {
-		if err := s.write(release, name, record()); err != nil {
-			t.Fatal(err)
-		}
+	release := os.Getenv(freezeVariable)
+	if release == "" {
+		return
 	}
+	if err := s.write(release, name, record()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// ForEachRelease calls check with the file of each release, except one that freeze.sh is writing.
+func (s Store) ForEachRelease(t testing.TB, name string, check func(release string, content []byte)) {
+	t.Helper()
 	folders, err := os.ReadDir(string(s))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !slices.ContainsFunc(folders, os.DirEntry.IsDir) {
-		check("the present source", record())
+		t.Fatalf("%s has no release: get it back from git", s)
 	}
 	for _, folder := range folders {
 		if !folder.IsDir() || folder.Name() == os.Getenv(freezeVariable) {
@@ -81,25 +87,35 @@ func readCompressed(path string) ([]byte, error) {
 // those of all releases.
 func (s Store) Check(t testing.TB, name string, now Description) {
 	t.Helper()
-	record := func() []byte {
+	s.forEachDescription(t, name, now, func(release string, kept Description) {
+		for _, problem := range Compare(kept, now) {
+			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
+		}
+	})
+}
+
+// forEachDescription freezes the present description of a format, if freeze.sh runs the test. Then it calls check with
+// the description of each release, after the changes in renames.txt.
+func (s Store) forEachDescription(t testing.TB, name string, now Description, check func(release string, kept Description)) {
+	t.Helper()
+	s.Freeze(t, name+".json", func() []byte {
 		text, err := json.MarshalIndent(now, "", "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return text
-	}
+	})
+
 	renames, err := os.ReadFile(filepath.Join(string(s), "renames.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.ForEachRelease(t, name+".json", record, func(release string, content []byte) {
+	s.ForEachRelease(t, name+".json", func(release string, content []byte) {
 		var kept Description
 		if err := json.Unmarshal(applyRenames(content, name, string(renames)), &kept); err != nil {
 			t.Fatal(err)
 		}
-		for _, problem := range Compare(kept, now) {
-			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
-		}
+		check(release, kept)
 	})
 }
 

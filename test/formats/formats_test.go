@@ -85,7 +85,7 @@ func (r *recorder) Errorf(format string, args ...any) {
 	r.problems = append(r.problems, fmt.Sprintf(format, args...))
 }
 
-// TestStore begins without a release, freezes one, and then changes the format.
+// TestStore freezes a release, and then changes the format.
 func TestStore(t *testing.T) {
 	s := Store(t.TempDir())
 	check := func(renames, name string) []string {
@@ -95,11 +95,6 @@ func TestStore(t *testing.T) {
 		r := &recorder{TB: t}
 		s.Check(r, "state", Description{Parts: map[string]Part{"command 1": {Name: name}}})
 		return r.problems
-	}
-	var checked string
-	s.ForEachRelease(t, "state.json", func() []byte { return []byte("present") }, func(_ string, content []byte) { checked += string(content) })
-	if checked != "present" {
-		t.Errorf("without a release, %q is checked", checked)
 	}
 	t.Setenv(freezeVariable, "v1.0.0")
 	wantProblem(t, "freeze", check("", "Start"), "")

@@ -25,11 +25,18 @@ var keptFolders = []string{
 // TestKeptFiles requires that the JSON of files and protocols, the keys of berthd.toml, and the names of files, labels and
 // paths between nodes stay as in all releases. Most of these types aren't exported, so the test reads the source.
 func TestKeptFiles(t *testing.T) {
-	now := describeSource(t, os.DirFS("../.."), keptFolders)
+	source := describeSource(t, os.DirFS("../.."), keptFolders)
+	now := source.description()
 	wantParts(t, now, "json model.Assignment.run", "json cmd/berthd.dataVersion.cluster_version", "toml daemon/config.Config.data_dir",
 		`constant "dev.berth/run"`, `constant "/node/report"`, `constant "cluster.json"`,
 		"json backupstore.head.key_id", `constant "acme account"`, `constant "run tokens"`)
-	store.Check(t, "files", now)
+
+	removed := readRemovals(t)
+	store.forEachDescription(t, "files", now, func(release string, kept Description) {
+		for _, problem := range removed.compareFiles(source.followMoves(kept)) {
+			t.Errorf("against %s: %s (docs/internals/formats.md)", release, problem)
+		}
+	})
 }
 
 // keptConstant matches the names of constants whose texts are outside of the program.
@@ -40,7 +47,7 @@ type sourceDescriber struct {
 	parts map[string]Part
 }
 
-func describeSource(t *testing.T, source fs.FS, folders []string) Description {
+func describeSource(t *testing.T, source fs.FS, folders []string) sourceDescriber {
 	t.Helper()
 	d := sourceDescriber{types: map[string]ast.Expr{}, parts: map[string]Part{}}
 	for _, folder := range folders {
@@ -66,8 +73,10 @@ func describeSource(t *testing.T, source fs.FS, folders []string) Description {
 			}
 		}
 	}
-	return Description{Parts: d.parts}
+	return d
 }
+
+func (d sourceDescriber) description() Description { return Description{Parts: d.parts} }
 
 func (d sourceDescriber) readFile(source fs.FS, name string) error {
 	text, err := fs.ReadFile(source, name)
@@ -182,7 +191,7 @@ func TestSourceChanges(t *testing.T) {
 		type file struct { Kind kind 'json:"kind"'; Inner []*inner 'json:"inner,omitempty"'; Cache int 'json:"-"' }
 		type config struct { Logs struct { Max int64 'toml:"max_mib"' } 'toml:"logs"' }`, "'", "`")
 	describe := func(text string) Description {
-		return describeSource(t, fstest.MapFS{"a/a.go": {Data: []byte(text)}}, []string{"a"})
+		return describeSource(t, fstest.MapFS{"a/a.go": {Data: []byte(text)}}, []string{"a"}).description()
 	}
 	for _, c := range []struct{ old, now, want string }{
 		{"berth/run", "berth/job", `constant "berth/run" is gone`},
