@@ -49,14 +49,14 @@ func (l *lab) checkContainersSurvived() {
 	}
 
 	charged := time.Duration(l.finalCharges()[box.Run].MS) * time.Millisecond
-	if charged < atLeast-startReportDelay || charged > atMost {
+	if charged < atLeast-clockTolerance || charged > atMost {
 		l.Errorf("box is charged for %s, but ran for between %s and %s", charged, atLeast, atMost)
 	}
 	l.run(owner, "start box --wait")
 }
 
-// startReportDelay allows for the difference between the node's clock for a run's age and the test's.
-const startReportDelay = 100 * time.Millisecond
+// clockTolerance allows for the difference between the node's clock for a run's age and the test's.
+const clockTolerance = 100 * time.Millisecond
 
 // check uses everything that fill created. The containers in labRunning must be running.
 func (l *lab) check() {
