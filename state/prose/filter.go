@@ -10,15 +10,16 @@ import (
 )
 
 // Filter removes the prose from the encoded values of one type. It works on the CBOR (RFC 8949) itself, because most
-// rows of a large state are packed, and decoding them would take ten times as long. A nil Filter removes nothing.
+// rows of a large state are packed, and decoding them would take several times as long. A nil Filter removes nothing.
 type Filter struct {
-	fields  map[uint64]fieldRule // for a struct, the fields that are or contain prose, by CBOR key
-	element *Filter              // for a slice, array or map, the filter for its values
-	blank   bool                 // for a string, replace it with the empty string
+	fields  []fieldRule // for a struct, the few fields that are or contain prose
+	element *Filter     // for a slice, array or map, the filter for its values
+	blank   bool        // for a string, replace it with the empty string
 }
 
 // fieldRule says what to do with one field of a struct.
 type fieldRule struct {
+	key    uint64
 	drop   bool
 	filter *Filter // applied to the value, unless the field is dropped
 	// onlyWith is the key of the field that must be present for the rule to apply, or 0 if it always applies.
@@ -53,29 +54,27 @@ func newFilter(t reflect.Type, kind Kind) *Filter {
 			return &Filter{element: element}
 		}
 	case reflect.Struct:
-		fields := map[uint64]fieldRule{}
-		addRules(fields, t)
-		if len(fields) > 0 {
+		if fields := rulesOf(t); len(fields) > 0 {
 			return &Filter{fields: fields}
 		}
 	}
 	return nil
 }
 
-// addRules adds a rule for each stored field of a struct that is or contains prose.
-func addRules(rules map[uint64]fieldRule, t reflect.Type) {
+// rulesOf returns a rule for each stored field of a struct that is or contains prose.
+func rulesOf(t reflect.Type) (rules []fieldRule) {
 	for field := range t.Fields() {
 		kind, condition := KindOf(field)
 		key, hasKey := keyOf(field)
 		if !hasKey {
 			// The encoder replaces an embedded struct that has no key with its fields.
 			if field.Anonymous && field.Tag.Get("cbor") == "" && field.Type.Kind() == reflect.Struct {
-				addRules(rules, field.Type)
+				rules = append(rules, rulesOf(field.Type)...)
 			}
 			continue
 		}
 
-		rule := fieldRule{drop: kind == Prose, filter: newFilter(field.Type, kind)}
+		rule := fieldRule{key: key, drop: kind == Prose, filter: newFilter(field.Type, kind)}
 		if condition != "" {
 			other, _ := t.FieldByName(condition)
 			rule.onlyWith, hasKey = keyOf(other)
@@ -84,9 +83,10 @@ func addRules(rules map[uint64]fieldRule, t reflect.Type) {
 			}
 		}
 		if rule.drop || rule.filter != nil {
-			rules[key] = rule
+			rules = append(rules, rule)
 		}
 	}
+	return rules
 }
 
 func keyOf(field reflect.StructField) (key uint64, ok bool) {
@@ -158,23 +158,40 @@ func (f *Filter) appendItem(dst []byte, in *reader) []byte {
 func (f *Filter) appendStruct(dst []byte, in *reader, count uint64) []byte {
 	firstField := *in
 	dst = append(dst, openMap)
+
+	copied := in.at // fields without a rule are copied in runs
 	for left := count; left > 0 && !in.failed; left-- {
 		start := in.at
 		_, key := in.head()
 
-		rule := f.fields[key]
-		if rule.onlyWith != 0 && !hasField(firstField, count, rule.onlyWith) {
-			rule = fieldRule{}
-		}
-		if rule.drop {
+		rule := f.ruleFor(key)
+		if rule == nil || rule.onlyWith != 0 && !hasField(firstField, count, rule.onlyWith) {
 			in.item()
 			continue
 		}
 
-		dst = append(dst, in.data[start:in.at]...)
-		dst = rule.filter.appendItem(dst, in)
+		if rule.drop {
+			dst = append(dst, in.data[copied:start]...)
+			in.item()
+		} else {
+			dst = append(dst, in.data[copied:in.at]...)
+			dst = rule.filter.appendItem(dst, in)
+		}
+		copied = in.at
 	}
+
+	dst = append(dst, in.data[copied:in.at]...)
 	return append(dst, closeMap)
+}
+
+// ruleFor returns the rule for a struct's field, or nil if the field has no prose.
+func (f *Filter) ruleFor(key uint64) *fieldRule {
+	for i := range f.fields {
+		if f.fields[i].key == key {
+			return &f.fields[i]
+		}
+	}
+	return nil
 }
 
 // hasField reports whether one of the next count fields of in has the given key.
@@ -210,15 +227,17 @@ func (r *reader) take(n uint64) []byte {
 
 // head reads the start of an item. The argument is a number's value, a string's length or a collection's size.
 func (r *reader) head() (major byte, argument uint64) {
-	first := r.take(1)
-	if first == nil {
+	if r.at == len(r.data) {
+		r.failed = true
 		return 0, 0
 	}
+	first := r.data[r.at]
+	r.at++
 
 	// The low five bits hold a small argument, or say that it follows in 1, 2, 4 or 8 bytes.
 	const oneByte, eightBytes = 24, 27
-	major = first[0] >> 5
-	size := first[0] & 0x1f
+	major = first >> 5
+	size := first & 0x1f
 	if size < oneByte {
 		return major, uint64(size)
 	}
