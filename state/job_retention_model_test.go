@@ -113,7 +113,8 @@ func oneClockHolds(_, v View, _ Command) error {
 			live = job.SaveFailure == "" // a setup isn't over until its image is saved
 		}
 		if run := v.Run(job.Run); len(job.Setup.Steps) > 0 && run != nil && run.Phase == model.PhaseFailed {
-			live = run.Reason == model.ReasonExited && !job.Setup.FailureHandled // nor is a failed incremental one
+			// Nor is a failed incremental one, unless it was told to stop.
+			live = run.Reason == model.ReasonExited && !job.Setup.FailureHandled && job.Desired == model.DesiredRunning
 		}
 		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
 		awaitsTransfer := strings.HasPrefix(job.Owner, model.FormerUserPrefix) && !job.IsSetup()
