@@ -256,7 +256,7 @@ var commonDescriptions = map[string]string{
 	"node":         "node ID",
 	"volume":       "volume ID",
 	"user":         "username",
-	"modify_index": "object version, which increases with every change; also used as the ETag",
+	"modify_index": "object version, which increases with every change other than a new status message; also used as the ETag",
 	"reason":       "machine-readable reason; later versions may add values",
 	"message":      "human-readable message",
 }
