@@ -17,6 +17,9 @@ import (
 // A Raft log of format 0 can't be replayed (see package format0). One server replaces it with a Draft that has restored
 // a snapshot file, and the others rejoin that server.
 
+// upgradeInterrupted is the value of JoinState.Diverged while InstallUpgrade replaces the log.
+const upgradeInterrupted = "berthd upgrade was interrupted"
+
 // HasLog reports whether the data directory dir has a Raft log.
 func HasLog(dir string) bool { return raftstore.Exists(filepath.Join(dir, raftSubdir)) }
 
@@ -79,7 +82,7 @@ func (d *Draft) InstallUpgrade() (movedTo string, err error) {
 	}
 
 	// Without this mark, a single node that's between its two logs would start an empty cluster.
-	joinState.Diverged = "berthd upgrade was interrupted"
+	joinState.Diverged = upgradeInterrupted
 	if err := joinState.save(d.dataDir); err != nil {
 		return "", err
 	}
