@@ -33,8 +33,8 @@ const (
 	cardBoard = 6
 )
 
-// reasonReplace is the reason of the notice that a card's history gave after repeated faults.
-const reasonReplace = "replace"
+// replaceNotice is the code of the notice that a card's history gave after repeated faults.
+const replaceNotice = "replace"
 
 // hasBoard reports whether an encoded gpu.Info has the struct of format 0 in place of the serial number.
 func hasBoard(info encoded) bool {
@@ -64,7 +64,7 @@ func convertDevices(t *tables) error {
 
 	// This notice suggests a command that no longer exists. Nodes report permanent defects themselves.
 	return editRows(t, devicesTable, func(d *gpu.Device) {
-		d.Notices = slices.DeleteFunc(d.Notices, func(n gpu.Notice) bool { return n.Reason == reasonReplace })
+		d.Notices = slices.DeleteFunc(d.Notices, func(n gpu.Notice) bool { return n.Reason == replaceNotice })
 	})
 }
 
