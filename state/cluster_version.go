@@ -167,7 +167,7 @@ func errNotInitialized() error {
 // fitRow returns a row without the fields that belong to newer cluster versions, or nil if the row's whole table does.
 // This way servers with different binaries write the same rows, and can read each other's snapshots.
 func (t *entryTx) fitRow(row any) any {
-	if !gate.HasFeatures(row) {
+	if t.atNewestVersion || !gate.HasFeatures(row) {
 		return row
 	}
 

@@ -208,9 +208,11 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 // applyCommand checks the caller, applies a command and works out its consequences (see followUp). Until the cluster
 // exists, it rejects every command except InitCluster.
 func (t *entryTx) applyCommand(cmd Command) error {
-	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
+	cluster := t.cluster()
+	if _, isFirst := cmd.(*InitCluster); cluster == nil && !isFirst {
 		return errNotInitialized()
 	}
+	t.atNewestVersion = cluster != nil && cluster.Version == Version
 
 	if err := t.keys.checkCaller(cmd); err != nil {
 		return err
