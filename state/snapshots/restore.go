@@ -36,7 +36,8 @@ const partSize = 128 << 10
 
 // PlanRestore returns what a restore would do, without changing the cluster.
 func PlanRestore(ctx context.Context, c Target, file io.Reader) (*model.RestoreResult, error) {
-	return checkFile(ctx, c, file, io.Discard)
+	plan, _, err := checkFile(ctx, c, file, io.Discard)
+	return plan, err
 }
 
 // Restore replaces the cluster's state with the state in a snapshot file. The file is first uploaded in parts, one per
@@ -48,11 +49,15 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 	abort := func(err error) error { return errors.Join(err, parts.discard()) }
 
 	// Check the file, and upload it as it's read.
-	plan, err := checkFile(ctx, c, file, parts)
+	plan, saved, err := checkFile(ctx, c, file, parts)
 	if err != nil {
 		return nil, abort(err)
 	}
 	if err := parts.flush(); err != nil {
+		return nil, abort(err)
+	}
+
+	if err := inheritVersionHold(ctx, c, saved); err != nil {
 		return nil, abort(err)
 	}
 
@@ -65,44 +70,62 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 	return plan, nil
 }
 
-// checkFile checks that the cluster can be restored from a snapshot file, and returns what that would do. Along the
-// way, it copies the file's encoded state to w, converted if it's in format 0.
-func checkFile(ctx context.Context, c Target, file io.Reader, w io.Writer) (*model.RestoreResult, error) {
+// inheritVersionHold holds the version of a new cluster that replaces a lost one, if that was lost in the middle of a
+// held upgrade. A restore keeps the present cluster's hold, so the upgrade could otherwise no longer be rolled back.
+func inheritVersionHold(ctx context.Context, c Target, saved *model.Cluster) error {
+	view, err := c.Consistent(ctx)
+	if err != nil {
+		return err
+	}
+
+	present := view.Cluster()
+	if !saved.HoldsVersion || present.ID == saved.ID || present.Version != saved.Version {
+		return nil
+	}
+	_, err = c.Propose(ctx, &state.UpdateCluster{HoldsVersion: new(true)}, state.Caller{Role: model.RoleSystem})
+	return err
+}
+
+// checkFile checks that the cluster can be restored from a snapshot file, and returns what that would do and the file's
+// cluster. Along the way, it copies the file's encoded state to w, converted if it's in format 0.
+func checkFile(
+	ctx context.Context, c Target, file io.Reader, w io.Writer,
+) (*model.RestoreResult, *model.Cluster, error) {
 	r, err := snapshotfile.Open(file)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	current, err := c.Consistent(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if current.Cluster() == nil {
-		return nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").
+		return nil, nil, model.Errorf(model.CodeUnavailable, "the cluster is still initializing").
 			Advise("Try again in a moment")
 	}
 
 	// Check the header before copying anything.
 	h := &r.Header
 	if h.Version > gate.Version {
-		return nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
+		return nil, nil, model.Errorf(model.CodeInvalid, "nothing was restored: %v on all nodes",
 			&gate.NewerDataError{Data: "the snapshot", Release: h.Release, Version: h.Version})
 	}
 	if err := current.CheckRestorable(&model.Cluster{ID: h.Cluster, Name: h.Name, Version: h.Version}); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if missing, path := c.Missing(h.Keys); len(missing) > 0 {
 		err := model.Errorf(model.CodeConflict,
 			"nothing was restored: the snapshot's secrets are encrypted with key %s, which isn't in %s",
 			strings.Join(missing, ", "), path)
-		return nil, err.Advise(
+		return nil, nil, err.Advise(
 			"Stop berthd, copy secret.key from a server in cluster %s (%s) or from a backup of its data directory, then start berthd",
 			h.Name, h.Cluster)
 	}
 
 	content, err := format0.Open(r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 
 	// Load the snapshot into a scratch state, which verifies it.
@@ -110,14 +133,14 @@ func checkFile(ctx context.Context, c Target, file io.Reader, w io.Writer) (*mod
 	if err := saved.Restore(io.TeeReader(content, w)); err != nil {
 		// Errors from the file's reader or from the cluster are already worded for the user.
 		if userErr, ok := errors.AsType[*model.Error](err); ok {
-			return nil, userErr
+			return nil, nil, userErr
 		}
-		return nil, snapshotfile.Errorf("%v", err)
+		return nil, nil, snapshotfile.Errorf("%v", err)
 	}
 
 	plan := state.PreviewRestore(current, saved.View())
 	plan.Snapshot = h
-	return plan, nil
+	return plan, saved.View().Cluster(), nil
 }
 
 // partSender is an io.Writer that uploads a snapshot's state to the log as a series of LoadSnapshot entries.

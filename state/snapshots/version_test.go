@@ -30,3 +30,27 @@ func TestNewerSnapshot(t *testing.T) {
 		t.Errorf("%v; index %d after %d", err, c.store.View().Index(), before)
 	}
 }
+
+// A cluster that's lost in the middle of a held upgrade is still held after its restore. But a cluster that restores
+// its own snapshot keeps its admin's latest decision.
+func TestRestoreKeepsVersionHold(t *testing.T) {
+	held := newFakeCluster(t, "c1")
+	held.mustPropose(t, &state.UpdateCluster{HoldsVersion: new(true)}, system)
+	file := held.save(t)
+	held.mustPropose(t, &state.UpdateCluster{HoldsVersion: new(false)}, system)
+
+	for name, test := range map[string]struct {
+		target   *fakeCluster
+		wantHold bool
+	}{
+		"a new cluster":    {newFakeCluster(t, "c2"), true},
+		"the same cluster": {held, false},
+	} {
+		if _, err := Restore(t.Context(), test.target, admin, bytes.NewReader(file)); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := test.target.store.View().Cluster().HoldsVersion; got != test.wantHold {
+			t.Errorf("%s: the hold is %t after the restore", name, got)
+		}
+	}
+}
