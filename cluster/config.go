@@ -71,6 +71,9 @@ type Config struct {
 	// treated as 1.
 	RaftMultiplier int
 
+	// isDraft keeps the cluster version from rising. A Draft doesn't know yet which nodes the cluster has.
+	isDraft bool
+
 	simulated *simulated // nil in production
 }
 

@@ -51,7 +51,7 @@ func (c *Cluster) runTermWork(ctx context.Context, term uint64) {
 	work.Go(func() { c.runLeaderWork(ctx, term) })
 	if c.cfg.Listen != "" {
 		work.Go(func() { c.runAutopilot(ctx) })
-	} else {
+	} else if !c.cfg.isDraft {
 		work.Go(func() { c.raiseVersionAlone(ctx) })
 	}
 	work.Wait()

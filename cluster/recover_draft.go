@@ -76,7 +76,7 @@ func openDraft(
 		return nil, err
 	}
 
-	d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log})
+	d.Cluster, err = Open(Config{Dir: dir, NodeID: d.NodeID, Store: state.New(), Log: log, isDraft: true})
 	if err != nil {
 		return nil, err
 	}

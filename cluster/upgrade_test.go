@@ -6,7 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"berth/cluster/keyring"
 	"berth/state"
 )
 
@@ -27,4 +30,28 @@ func TestInterruptedUpgrade(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "berthd upgrade SNAPSHOT") || strings.Contains(err.Error(), "empty cluster") {
 		t.Errorf("the next start gave %v", err)
 	}
+}
+
+// A draft has no nodes until its snapshot has been loaded, which can take minutes. If it raised its version meanwhile,
+// the restored cluster would lock out the nodes that aren't upgraded yet.
+func TestDraftKeepsItsVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		if _, err := keyring.Open(filepath.Join(dir, keysFile)); err != nil {
+			t.Fatal(err)
+		}
+		draft, err := OpenUpgradeDraft(t.Context(), dir, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer draft.Discard()
+
+		if _, err := draft.Propose(t.Context(), initFirstVersion(), system); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if version := draft.View().Cluster().Version; version != 1 {
+			t.Errorf("the draft has raised its version to %d", version)
+		}
+	})
 }
