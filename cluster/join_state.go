@@ -173,8 +173,8 @@ func (s *savedJoinState) withAdvice(err error) error {
 // cluster may have relied on.
 func (s *savedJoinState) checkUsable() error {
 	js := s.get()
-	if js.Diverged == upgradeInterrupted {
-		return message.Errorf("%s", js.Diverged).Advise("Run it again with the same file: `berthd upgrade SNAPSHOT`")
+	if err := js.CheckUpgrade(); err != nil {
+		return err
 	}
 	if js.Diverged != "" {
 		return raftstore.Untrusted(fmt.Errorf("this server's Raft log is no longer usable: %s", js.Diverged))

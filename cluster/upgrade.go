@@ -20,6 +20,14 @@ import (
 // upgradeInterrupted is the value of JoinState.Diverged while InstallUpgrade replaces the log.
 const upgradeInterrupted = "berthd upgrade was interrupted"
 
+// CheckUpgrade returns an error if InstallUpgrade was interrupted. Neither the old berthd nor this one starts then.
+func (js JoinState) CheckUpgrade() error {
+	if js.Diverged != upgradeInterrupted {
+		return nil
+	}
+	return message.Errorf("%s", js.Diverged).Advise("Run it again with the same file: `berthd upgrade SNAPSHOT`")
+}
+
 // HasLog reports whether the data directory dir has a Raft log.
 func HasLog(dir string) bool { return raftstore.Exists(filepath.Join(dir, raftSubdir)) }
 

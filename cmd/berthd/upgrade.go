@@ -53,6 +53,15 @@ func refuseFormat0(dir string) error {
 	if !isFormat0(dir) {
 		return nil
 	}
+
+	joinState, err := cluster.LoadJoinState(dir)
+	if err != nil {
+		return err
+	}
+	if err := joinState.CheckUpgrade(); err != nil {
+		return err
+	}
+
 	return fmt.Errorf("%s has the data of berthd %s, which must be upgraded from a snapshot (nothing was changed)\n%s",
 		dir, format0.Commit, upgradeSteps)
 }

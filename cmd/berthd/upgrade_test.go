@@ -162,6 +162,24 @@ func TestFormat0WithoutLog(t *testing.T) {
 	noError(t, checkReadableData(dir))
 }
 
+// An upgrade that's interrupted before it has moved the old log has already kept the old berthd from starting.
+func TestUpgradeAfterInterruption(t *testing.T) {
+	dir, snapshot := newFormat0Dir(t)
+	noError(t, os.WriteFile(filepath.Join(dir, "cluster.json"), []byte(`{"role": "server", "sealed": "berthd upgrade was interrupted"}`), 0o600))
+
+	code, out := runOn(t, dir, "run")
+	if code == 0 || !strings.Contains(out, "Run it again") || strings.Contains(out, "nothing was changed") {
+		t.Errorf("exit code %d: %s", code, out)
+	}
+
+	if code, out := runOn(t, dir, "upgrade", snapshot, "--yes"); code != 0 {
+		t.Fatal(out)
+	}
+	joinState, err := cluster.LoadJoinState(dir)
+	noError(t, err)
+	noError(t, joinState.CheckUpgrade())
+}
+
 func TestUpgrade(t *testing.T) {
 	dir, snapshot := newFormat0Dir(t)
 	nameRelease(t, dir, format0.Commit)
