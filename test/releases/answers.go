@@ -19,7 +19,7 @@ import (
 type Client struct {
 	Bin  string // folder of the program
 	Host *hosts.Host
-	Key  string   // API key; empty: with the rights of root
+	Key  string   // an API key, or empty to act as root
 	Env  []string // more environment variables, as NAME=VALUE
 }
 
