@@ -18,7 +18,7 @@ jobs:
   # Runs directly on the VM, because the tests create cgroups, loop devices and overlay mounts.
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 100 # longer than the timeouts in .ci/run, which report what hung
+    timeout-minutes: 110 # longer than the timeouts in .ci/run, which report what hung
     steps:
       - uses: actions/checkout@v6
         with:
