@@ -34,6 +34,11 @@ while IFS= read -r -d '' file; do
 	fi
 done < <(new_files)
 
+# With -trimpath, all checkouts share Go's build cache. But cgo's cached output names its source files by their full
+# paths, and golangci-lint opens them. This macro gives each checkout its own copy of that output.
+checkout=$(pwd | cksum)
+export CGO_CPPFLAGS="${CGO_CPPFLAGS:-} -DBERTH_CHECKOUT=${checkout%% *}"
+
 # Every linter runs even if an earlier one fails, so that one run shows all problems.
 status=0
 "$golangci_lint" run --new-from-rev="$base" ./... || status=1
