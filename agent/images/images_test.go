@@ -3,6 +3,7 @@ package images
 import (
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -95,13 +96,29 @@ func TestPullsOfAMemberAreLimited(t *testing.T) {
 
 // A node doesn't send many images at a time, so that its runs aren't disturbed.
 func TestBlobReadsAreLimited(t *testing.T) {
-	s, digest := NewService(newStore(runtimetest.New())), "sha256:"+strings.Repeat("5", 64)
-	for running, want := range map[int64]model.Code{maxBlobReads - 1: model.CodeNotFound, maxBlobReads: model.CodeUnavailable} {
-		s.reads.Store(running)
-		if _, err := s.ReadBlob(t.Context(), oci.Blob{Image: digest, Digest: digest}, 0); model.CodeOf(err) != want {
-			t.Errorf("with %d other reads: %v", running, err)
+	synctest.Test(t, func(t *testing.T) {
+		fake := runtimetest.New()
+		s := NewService(newStore(fake))
+		digest := "sha256:" + strings.Repeat("5", 64)
+		release := fake.Block("ReadBlob")
+
+		var readers sync.WaitGroup
+		for range maxBlobReads + 1 {
+			readers.Go(func() {
+				_, err := s.ReadBlob(t.Context(), oci.Blob{Image: digest, Digest: digest}, 0)
+				if model.CodeOf(err) != model.CodeNotFound {
+					t.Errorf("a read didn't get its turn: %v", err)
+				}
+			})
 		}
-	}
+
+		synctest.Wait()
+		if s.reads.TryAcquire(1) {
+			t.Error("the node would start another read")
+		}
+		release()
+		readers.Wait()
+	})
 }
 
 func TestOnlyTheRegistryOfTheLoginGetsThePassword(t *testing.T) {

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"io"
 	"strings"
-	"sync/atomic"
+
+	"golang.org/x/sync/semaphore"
 
 	"berth/internal/keylock"
 	"berth/model"
@@ -17,14 +18,16 @@ import (
 // return API errors, and are safe for concurrent use.
 type Service struct {
 	store *Store
-	saves keylock.Locks // keyed by image name
-	reads atomic.Int64  // number of ReadBlob calls in progress
+	saves keylock.Locks       // keyed by image name
+	reads *semaphore.Weighted // limits the ReadBlob calls in progress
 
 	setups recentSaves // the saves of setup images
 }
 
 // NewService returns a Service.
-func NewService(store *Store) *Service { return &Service{store: store} }
+func NewService(store *Store) *Service {
+	return &Service{store: store, reads: semaphore.NewWeighted(maxBlobReads)}
+}
 
 // PullImage pulls an image from its registry, and returns once the cluster has recorded it.
 func (s *Service) PullImage(
@@ -89,15 +92,13 @@ func (s *Service) ImportImage(
 // maxBlobReads limits how many blob parts the node sends to other nodes at once, so that its own runs don't slow down.
 const maxBlobReads = 4
 
-// ReadBlob returns part of an image's blob, starting at offset, for another node that's copying the image.
+// ReadBlob returns part of an image's blob, starting at offset, for another node that's copying the image. It waits for
+// its turn, so CodeUnavailable always means that something is down.
 func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
-	reads := s.reads.Add(1)
-	defer s.reads.Add(-1)
-	if reads > maxBlobReads {
-		return oci.BlobPart{}, model.Errorf(model.CodeUnavailable,
-			"node %s is busy sending images to other nodes", s.store.cfg.Node).
-			Advise("Pull the image from its registry instead")
+	if err := s.reads.Acquire(ctx, 1); err != nil {
+		return oci.BlobPart{}, s.store.cfg.Unavailable(err)
 	}
+	defer s.reads.Release(1)
 
 	// When a copy starts, queue a background check of the local image for corruption.
 	if offset == 0 {

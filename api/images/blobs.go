@@ -5,12 +5,10 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"berth/internal/retry"
 	"berth/model"
 	"berth/model/oci"
 	"berth/runtime/imagearchive"
@@ -113,17 +111,8 @@ func (l *blobLister) readDocument(ctx context.Context, document digest.Digest) (
 	return text, imagearchive.CheckElements(document.String(), text)
 }
 
-// read returns a blob's data starting at offset. It retries while the node is busy with other blobs.
+// read returns a blob's data starting at offset.
 func (l *blobLister) read(ctx context.Context, blob digest.Digest, offset int64) ([]byte, error) {
-	const retryDelay = 100 * time.Millisecond
-
-	for {
-		part, err := l.node.ReadBlob(ctx, oci.Blob{Image: l.image, Digest: blob.String()}, offset)
-		if model.CodeOf(err) != model.CodeUnavailable {
-			return part.Data, err
-		}
-		if !retry.Sleep(ctx, retryDelay, nil) {
-			return part.Data, err
-		}
-	}
+	part, err := l.node.ReadBlob(ctx, oci.Blob{Image: l.image, Digest: blob.String()}, offset)
+	return part.Data, err
 }

@@ -210,8 +210,8 @@ func (s *Server) readFrom(
 			continue
 		}
 
-		// The data may still come if the node has none yet, is still fetching the image, or is busy sending other
-		// parts (CodeUnavailable).
+		// The data may still come if the node has none yet, is still fetching the image, or is briefly down
+		// (CodeUnavailable).
 		if err == nil || source.fetching || model.CodeOf(err) == model.CodeUnavailable {
 			mayComeLater = true
 		}

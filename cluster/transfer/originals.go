@@ -2,17 +2,13 @@ package transfer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"berth/backupstore"
-	"berth/cluster/link"
-	"berth/internal/retry"
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/runtime/imagearchive"
@@ -108,9 +104,6 @@ func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (origi
 	return original{send: func(w io.Writer) error { return sendVerified(w, want, read) }}, nil
 }
 
-// busyPause is how long to wait before retrying a node that's already sending as many blobs as it allows.
-const busyPause = 200 * time.Millisecond
-
 // openBlob opens an image blob. Reading starts with the best node that has the image and moves on to the others if
 // necessary, because a node that only pulled the image may be missing layers.
 func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, error) {
@@ -164,8 +157,8 @@ type blobPartReader struct {
 	node model.NodeService
 }
 
-// readPart returns the part of the blob that starts at offset. It waits for a node that's busy, and moves on to the
-// next node if the current one doesn't have the blob.
+// readPart returns the part of the blob that starts at offset. It moves on to the next node if the current one
+// doesn't have the blob.
 func (r *blobPartReader) readPart(ctx context.Context, offset int64) ([]byte, error) {
 	for {
 		if r.node == nil {
@@ -182,17 +175,7 @@ func (r *blobPartReader) readPart(ctx context.Context, offset int64) ([]byte, er
 			r.node = nil
 			continue
 		}
-
-		// Rule out a failed connection first, so that it isn't mistaken for a busy node.
-		if errors.Is(err, link.ErrBroken) || errors.Is(err, link.ErrNotSent) {
-			return nil, err
-		}
-		if busy := model.CodeOf(err) == model.CodeUnavailable; !busy {
-			return part.Data, err
-		}
-		if !retry.Sleep(ctx, busyPause, nil) {
-			return part.Data, err // ctx is done
-		}
+		return part.Data, err
 	}
 }
 
