@@ -49,10 +49,11 @@ func (r *runner) serveInside(
 				return nil // ctx is done
 			}
 
-			// Warn only once, because the failure may be permanent: a process in the container may have taken the port
-			// while berthd was down.
-			if failures == 1 {
-				log.Warn("failed to serve "+what+" in the container; will retry", "error", err)
+			// Warn only every few minutes, because the failure may be permanent: a process in the container may have
+			// taken the port while berthd was down.
+			const warnEvery = 60
+			if failures%warnEvery == 1 {
+				retry.Warn(log, "failed to serve "+what+" in the container; will retry", err)
 			}
 			listener, err = cfg.Networks.Listen(ctx, r.run, port)
 		}

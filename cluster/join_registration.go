@@ -52,7 +52,7 @@ func (c *Cluster) registerWhenReady() {
 		if err == nil || c.ctx.Err() != nil {
 			return
 		}
-		c.log.Warn("failed to register server address; will retry", "error", err)
+		retry.Warn(c.log, "failed to register server address; will retry", err)
 		retry.Sleep(c.ctx, registrationPause, nil)
 	}
 }

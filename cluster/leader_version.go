@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 )
@@ -30,7 +31,7 @@ func (c *Cluster) raiseVersionAlone(ctx context.Context) {
 	tick := time.Tick(c.cfg.Timers.AutopilotInterval)
 	for c.fsm.clusterVersion() < state.Version && waitFor(ctx, nil, tick) {
 		if err := c.raiseVersion(ctx, state.Version); err != nil && ctx.Err() == nil {
-			c.log.Warn("failed to raise the cluster version; will retry", "error", err)
+			retry.Warn(c.log, "failed to raise the cluster version; will retry", err)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -40,8 +41,7 @@ func (m *mesh) renewIdentity(
 		// After a failure, retry as soon as a connection opens or closes, because a server may have become reachable.
 		var retryEarly <-chan struct{}
 		if err != nil && ctx.Err() == nil {
-			m.log.Warn("failed to renew node certificate; will retry",
-				"expires", identity.Load().NotAfter(), "error", err)
+			retry.Warn(m.log, "failed to renew node certificate; will retry", err, "expires", identity.Load().NotAfter())
 			retryEarly = sessionsChanged
 		}
 

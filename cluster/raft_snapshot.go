@@ -41,8 +41,9 @@ func (c *Cluster) snapshotNewVersions() {
 			continue
 		}
 
-		// Raft fails on a full disk, and until a change of its configuration has been applied. It logs the reason.
+		// Raft fails on a full disk, and until a change of its configuration has been applied.
 		if err := c.raft.Snapshot().Error(); err != nil {
+			retry.Warn(c.log, "failed to write a snapshot of the new cluster version; will retry", err)
 			retry.Sleep(c.ctx, pause, nil)
 			pause = min(2*pause, maxSnapshotPause)
 			continue

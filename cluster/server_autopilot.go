@@ -17,6 +17,7 @@ import (
 	"berth/cluster/autopilot"
 	"berth/cluster/link"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/state"
 )
 
@@ -62,10 +63,10 @@ func (c *Cluster) runAutopilot(ctx context.Context) {
 		a.pollServers(ctx)
 		a.compareStates(ctx)
 		if err := a.c.openForKnownNodes(ctx); err != nil && ctx.Err() == nil {
-			c.log.Warn("failed to open the cluster port; will retry", "error", err)
+			retry.Warn(c.log, "failed to open the cluster port; will retry", err)
 		}
 		if err := a.step(ctx); err != nil && ctx.Err() == nil {
-			c.log.Warn("failed to update Raft configuration; will retry", "error", err)
+			retry.Warn(c.log, "failed to update Raft configuration; will retry", err)
 		}
 		if !waitFor(ctx, nil, tick) {
 			return

@@ -10,6 +10,7 @@ import (
 	"berth/cluster/autopilot"
 	"berth/cluster/nodeapi"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 )
 
 // otherServers returns the addresses of all other servers, keyed by node ID. It combines two sources: a new server is
@@ -41,7 +42,7 @@ func (c *Cluster) listAndSaveServers() map[string]string {
 		}
 	})
 	if err != nil {
-		c.log.Warn("failed to save server addresses; will retry", "error", err)
+		retry.Warn(c.log, "failed to save server addresses; will retry", err)
 	}
 	return servers
 }

@@ -23,6 +23,7 @@ import (
 	"berth/cluster/notify/send"
 	"berth/cluster/recovery"
 	"berth/cluster/trust"
+	"berth/internal/retry"
 	"berth/metrics"
 	"berth/model"
 	"berth/state"
@@ -38,6 +39,9 @@ type Config struct {
 	Log      *slog.Logger
 	Now      func() time.Time     // reads the wall clock
 	Boottime func() time.Duration // reads CLOCK_BOOTTIME
+
+	// Failures counts the failures that are logged to Log, which must come from Failures.Watch.
+	Failures *retry.Failures
 
 	// Cluster holds a server's addresses, limits and timeouts. Open fills in the rest from the fields above and from
 	// the other components.

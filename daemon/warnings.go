@@ -14,7 +14,7 @@ import (
 // warnings returns the problems that only this daemon knows about. They appear in the metrics, and in "berth status" on
 // any server.
 func (d *Daemon) warnings() []model.StatusWarning {
-	warnings := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
+	warnings := slices.Concat(d.componentWarnings(), d.retryWarnings(), d.Metrics.Trends())
 	if d.hostWarnings != nil {
 		warnings = append(warnings, d.hostWarnings()...)
 	}
@@ -43,6 +43,27 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
 		d.storeWarnings(),
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()))
+}
+
+// retryWarnings returns a warning if an action keeps failing. One fault can hold up many actions, so only the oldest is
+// named.
+func (d *Daemon) retryWarnings() []model.StatusWarning {
+	failures := d.config.Failures.Persistent()
+	if len(failures) == 0 {
+		return nil
+	}
+
+	oldest := failures[0]
+	count := fmt.Sprintf("%d times in %s", oldest.Count, words.Duration(oldest.Last.Sub(oldest.First)))
+	if others := len(failures) - 1; others > 0 {
+		count += ", and " + words.Count(others, "other repeated failure")
+	}
+	return []model.StatusWarning{{
+		Severity: model.SeverityWarning,
+		Code:     "retries_fail",
+		Text: message.New("%s (%s): %v", oldest.What, count, oldest.Err).
+			Advise("For details, run journalctl -u berthd -e on that node"),
+	}}
 }
 
 // storeWarnings returns any problems with the backup store, which holds the cluster's backups and snapshots.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"berth/cluster"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 	"berth/state/snapshots"
@@ -14,7 +15,7 @@ import (
 
 // A single server warns about snapshots that are off, lie on the disk of the data, or fail.
 func TestSnapshotWarnings(t *testing.T) {
-	d := &Daemon{config: Config{Dir: t.TempDir()}, Server: &cluster.Cluster{}, view: state.New().View}
+	d := &Daemon{config: Config{Dir: t.TempDir(), Failures: &retry.Failures{}}, Server: &cluster.Cluster{}, view: state.New().View}
 	d.settings.Store(&ServerSettings{})
 	want := func(got []model.StatusWarning, severity model.Severity, code string) {
 		t.Helper()

@@ -177,7 +177,7 @@ func (s *Server) remove(c *container) {
 			return
 		}
 
-		s.cfg.Log.Warn("failed to remove file access container; will retry", "container", c.id, "error", err)
+		retry.Warn(s.cfg.Log, "failed to remove file access container; will retry", err, "container", c.id)
 		time.Sleep(retryInterval)
 	}
 }

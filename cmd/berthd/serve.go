@@ -90,7 +90,8 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 		log.Warn("failed to record run_dir; berthd clear will need the same run_dir setting", "error", err)
 	}
 
-	p := &components{config: c, live: live, log: log}
+	p := &components{config: c, live: live}
+	p.log = p.failures.Watch(log)
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.open(ctx); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"berth/daemon"
 	"berth/daemon/config"
 	"berth/gpu"
+	"berth/internal/retry"
 	"berth/metrics"
 	"berth/model"
 	"berth/runtime/containerd"
@@ -25,6 +26,9 @@ import (
 type components struct {
 	// config is the configuration as of startup. For the current values of reloadable keys, use live.
 	config config.Config
+
+	// failures counts the retries that fail, as they are written to log.
+	failures retry.Failures
 
 	live    *liveConfig
 	log     *slog.Logger
@@ -116,6 +120,7 @@ func (p *components) daemonConfig() daemon.Config {
 		Name:     nodeName(c),
 		Version:  version,
 		Log:      p.log,
+		Failures: &p.failures,
 		Now:      wallClock,
 		Boottime: boottime,
 		Cluster: cluster.Config{

@@ -3,8 +3,6 @@ package retry
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 	"time"
 )
 
@@ -51,12 +49,5 @@ func Notify(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
 	default:
-	}
-}
-
-// Warn logs a failure that will be retried. It ignores context.Canceled, which means that the daemon is shutting down.
-func Warn(log *slog.Logger, message string, err error, args ...any) {
-	if !errors.Is(err, context.Canceled) {
-		log.Warn(message, append(args, "error", err)...)
 	}
 }

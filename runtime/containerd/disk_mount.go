@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/mount"
 
+	"berth/internal/retry"
 	"berth/runtime"
 )
 
@@ -59,7 +60,7 @@ func (r *Runtime) unmapUnusedDisks(diskMounts []os.DirEntry, records []container
 			continue
 		}
 		if err := r.unmapDisk(id); err != nil {
-			r.cfg.Log.Warn("failed to unmount a deleted container's volume; will retry", "container", id, "error", err)
+			retry.Warn(r.cfg.Log, "failed to unmount a deleted container's volume; will retry", err, "container", id)
 		}
 	}
 }

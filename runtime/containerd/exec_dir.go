@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"time"
 
 	tasks "github.com/containerd/containerd/api/services/tasks/v1"
 	"github.com/google/uuid"
@@ -25,9 +24,6 @@ type execDir struct {
 	container, exec string
 	lock            *os.File
 }
-
-// killRetryInterval is the delay between attempts to terminate an abandoned process.
-const killRetryInterval = time.Second
 
 // makeExecDir creates and locks a new directory in parent. It locks parent in the meantime, or lockAbandonedExecs could
 // find the new directory still unlocked and mistake it for an abandoned one.
@@ -129,7 +125,7 @@ func parseExecDir(parent, name string) (d *execDir, ok bool) {
 // output anymore. It retries until ctx is done.
 func (r *Runtime) killAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 	for _, d := range abandoned {
-		for {
+		for failures := 1; ; failures++ {
 			err := r.killAbandonedExec(ctx, d)
 			if err == nil {
 				err = d.remove()
@@ -138,8 +134,8 @@ func (r *Runtime) killAbandonedExecs(ctx context.Context, abandoned []*execDir) 
 				break
 			}
 
-			r.cfg.Log.Debug("failed to kill orphaned exec process; will retry", "container", d.container, "error", err)
-			if !retry.Sleep(ctx, killRetryInterval, nil) {
+			retry.Warn(r.cfg.Log, "failed to kill orphaned exec process; will retry", err, "container", d.container)
+			if !retry.Sleep(ctx, retry.Backoff(failures), nil) {
 				d.unlock()
 				break
 			}

@@ -110,7 +110,7 @@ func (h *HostRuntime) Supervise(ctx context.Context) error {
 	for {
 		h.ensureRunning(ctx)
 		if err := rotateLog(OwnDir(h.dataDir)); err != nil {
-			h.cfg.Log.Warn("failed to rotate containerd log; will retry", "error", err)
+			retry.Warn(h.cfg.Log, "failed to rotate containerd log; will retry", err)
 		}
 		if !retry.Sleep(ctx, checkInterval, nil) {
 			return nil
