@@ -92,7 +92,7 @@ func (c *Cluster) runLeaderWork(ctx context.Context, term uint64) {
 			return
 		}
 
-		c.log.Warn("no other server can take over; will retry as leader", "after", pause)
+		retry.Warn(c.log, "no other server can take over; will retry as leader", err, "after", pause)
 		if !retry.Sleep(ctx, pause, nil) {
 			return
 		}

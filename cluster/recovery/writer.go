@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"berth/backupstore"
-	"berth/internal/retry"
 	"berth/model"
 	"berth/state"
 	"berth/state/snapshots"
@@ -118,7 +117,8 @@ func (w *Writer) tryWrite(
 	}
 
 	if err != nil && ctx.Err() == nil {
-		retry.Warn(w.Log, "failed to store snapshot; will retry", err, "after", a.retryPause)
+		// This doesn't use retry.Warn, because Warning already reports the failure.
+		w.Log.Warn("failed to store snapshot; will retry", "after", a.retryPause, "error", err)
 	}
 	return a
 }
