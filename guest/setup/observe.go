@@ -4,9 +4,6 @@ import (
 	"errors"
 	"os"
 	"path"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -132,26 +129,4 @@ func (s *snapshot) createdPaths(built *manifest) []string {
 		}
 	}
 	return names
-}
-
-// fileTest matches a shell test such as [ -f extras.txt ], and captures the path.
-var fileTest = regexp.MustCompile(`(?:^|\s)-[defrsx]\s+["']?([^\s"'\];&|]+)`)
-
-// filePattern matches a shell wildcard pattern that ends in an extension, such as bin/*.sh.
-var filePattern = regexp.MustCompile(`[\w./*-]*\*[\w./*-]*\.\w+`)
-
-// mentionedPaths searches a script's text for paths and wildcard patterns whose existence it may check without reading
-// the files. Such checks can't be observed while the script runs.
-func mentionedPaths(script string) []string {
-	var names []string
-	for _, match := range fileTest.FindAllStringSubmatch(script, -1) {
-		names = append(names, path.Clean(match[1]))
-	}
-	for _, pattern := range filePattern.FindAllString(script, -1) {
-		// The script may have changed its working directory, so match the pattern in every directory.
-		names = append(names, "**/"+path.Base(pattern))
-	}
-
-	outsideProject := func(name string) bool { return !filepath.IsLocal(name) }
-	return slices.DeleteFunc(names, outsideProject)
 }

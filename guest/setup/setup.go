@@ -211,6 +211,10 @@ func (b *build) observeScripts(start *startingImage, project *snapshot) (*script
 
 	// Collect the inputs right away, because all later steps read or move the project's files.
 	result.inputs = project.usedInputs(opened)
+	result.inputs.Probed = project.namesThatMatter(b.rootScript+"\n"+b.script, setupcache.Inputs{
+		Read:   slices.Concat(result.inputs.Read, start.Inputs.Read),
+		Listed: slices.Concat(result.inputs.Listed, start.Inputs.Listed),
+	})
 	result.steps = b.readProgress(started, result.scriptErr == nil)
 	if b.isIncremental() {
 		result.origins = project.readOrigins()
@@ -241,7 +245,7 @@ func (b *build) saveResult(start *startingImage, result *scriptResult, next setu
 	inputs.Probed = slices.Concat(
 		result.project.createdPaths(built),
 		setupcache.ProjectFiles(),
-		mentionedPaths(b.rootScript+"\n"+b.script),
+		result.inputs.Probed,
 		start.Inputs.Probed,
 	)
 

@@ -101,13 +101,6 @@ func TestInputs(t *testing.T) {
 	}
 }
 
-func TestNewSourceFileIsNoInput(t *testing.T) {
-	report := newBuild(t, t.TempDir(), "ls -R >/dev/null; cat deps.txt >/dev/null").mustRun(t)
-	if !isReused(t, report, files{"plot.py": "plot", "other/b.c": "b"}) {
-		t.Errorf("rebuilt, with %+v", report.Inputs)
-	}
-}
-
 func TestEmptyFileIsOnlyAnInputIfItsKindIsRead(t *testing.T) {
 	withEmptyFile := func(script string) setupcache.Report {
 		b := newBuild(t, t.TempDir(), script)
@@ -115,7 +108,8 @@ func TestEmptyFileIsOnlyAnInputIfItsKindIsRead(t *testing.T) {
 		return b.mustRun(t)
 	}
 
-	if !isReused(t, withEmptyFile("ls >/dev/null"), files{"todo.py": "done", "plot.py": "plot"}) {
+	usePip(t)
+	if !isReused(t, withEmptyFile("pip install -e ."), files{"todo.py": "done", "plot.py": "plot"}) {
 		t.Error("rebuilt after a listing")
 	}
 	if isReused(t, withEmptyFile("tar cf ~/all.tar ."), files{"todo.py": "done"}) {

@@ -104,9 +104,15 @@ func (s *snapshot) has(name string) bool {
 func (s *snapshot) tree() setupcache.Tree {
 	tree := setupcache.Tree{}
 	for name, e := range s.entries {
-		if !e.isDir() {
-			tree[name] = func() string { return e.version }
+		if e.isDir() {
+			continue
 		}
+
+		stat := e.version
+		if e.Mode&unix.S_IFMT == unix.S_IFREG {
+			stat = setupcache.FileStat(e.Size, e.Mode&0o100 != 0)
+		}
+		tree[name] = setupcache.File{Version: func() string { return e.version }, Stat: func() string { return stat }}
 	}
 	return tree
 }

@@ -11,9 +11,23 @@ import (
 	"strings"
 )
 
-// Tree describes an upload. It maps the slash-separated path of each file and symlink to a function that returns its
-// FileVersion or LinkVersion. As in git, a directory exists only if it contains a file.
-type Tree map[string]func() string
+// Tree describes an upload. It maps the slash-separated path of each file and symlink to its description. As in git, a
+// directory exists only if it contains a file.
+type Tree map[string]File
+
+// File describes a file or symlink in an upload. Its functions are called only if their results matter.
+type File struct {
+	// Version returns the FileVersion or LinkVersion.
+	Version func() string
+
+	// Stat returns the FileStat or LinkVersion.
+	Stat func() string
+}
+
+// FileStat returns a string with what a script can test about a regular file without reading it, as with -x and -s.
+func FileStat(size int64, executable bool) string {
+	return fmt.Sprintf("empty=%t executable=%t", size == 0, executable)
+}
 
 // FileVersion returns a string that identifies a regular file's content and whether it's executable.
 func FileVersion(content io.Reader, executable bool) (string, error) {
@@ -29,6 +43,9 @@ func LinkVersion(target string) string { return "-> " + target }
 
 // Inputs selects the parts of an upload that a setup depends on. A path doesn't have to exist: then the setup depends
 // on its absence.
+//
+// Listed holds what an installer can see of a directory (see listing.go). Where all names matter, Probed also has the
+// pattern DIR/*.
 type Inputs struct {
 	Read     []string `json:"read,omitempty" cbor:"1,keyasint,omitempty" doc:"files, or whole directories, whose content matters"`
 	Listed   []string `json:"listed,omitempty" cbor:"2,keyasint,omitempty" doc:"directories whose subdirectories and kinds of files matter"`
@@ -49,62 +66,33 @@ func ProjectFiles() []string {
 	}
 }
 
-// fileKind stands for all files in one directory that have the same extension.
-type fileKind struct{ dir, extension string }
-
-func kindOf(name string) fileKind {
-	return fileKind{dir: path.Dir(name), extension: path.Ext(name)}
-}
+// digestRules is part of every digest. Raise it when the rules for inputs get stricter, so that images whose inputs
+// were recorded under the old rules are no longer reused.
+const digestRules = 2
 
 // Digest returns a checksum of the parts of tree that the inputs select. A setup's image is valid for every upload with
 // the same digest. Digest asks only for the versions of the files whose content matters.
-//
-// Python's build tools list most of a project's directories just to find its packages. So that a new source file
-// doesn't rerun the setup, a file in a listed directory normally counts by its extension rather than its name: adding
-// plot.py next to train.py changes nothing, but the first .cu file does.
 func (in Inputs) Digest(tree Tree) string {
 	s := newSelector(in)
-	tree = s.withoutDocuments(tree)
 
 	// The digest covers a set of facts about the tree, each written as a sentence.
 	facts := map[string]bool{}
 	addFact := func(format string, args ...any) { facts[fmt.Sprintf(format, args...)] = true }
+	addFact("the rules are number %d", digestRules)
 
-	// Record the content of the files that the setup read. If it may have found one by its extension, it would probably
-	// read a new file of that kind too.
-	readKinds := map[fileKind]bool{}
-	var unread []string
-	for name, version := range tree {
-		if !s.isRead(name) {
-			unread = append(unread, name)
-			continue
+	for name, file := range tree {
+		kind, seenByInstallers := kindForInstallers(name)
+		switch {
+		case s.isRead(name):
+			addFact("%q is %q", name, file.Version())
+		case s.isProbed(name):
+			addFact("%q looks like %q", name, file.Stat())
+		case seenByInstallers && s.listed[path.Dir(name)]:
+			addFact("%q has unread files like %q", path.Dir(name), kind)
 		}
 
-		addFact("%q is %q", name, version())
-		if !hasConventionalName(name) {
-			readKinds[kindOf(name)] = true
-		}
-	}
-
-	// Record what the setup could see of the other files: their extensions, and sometimes their names.
-	for _, name := range unread {
-		kind := kindOf(name)
-		listed := s.listed[kind.dir]
-		if listed {
-			addFact("%q has unread files that end in %q", kind.dir, kind.extension)
-		}
-
-		// A name without an extension, such as Makefile or a symlink to a directory, has no kind to stand for it.
-		nameMatters := readKinds[kind] || hasConventionalName(name) || kind.extension == ""
-		if (listed && nameMatters) || s.isProbed(name) {
-			addFact("%q is a file", name)
-		}
-	}
-
-	// Record the directories that the setup saw in a listing, or looked for.
-	for name := range tree {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-			if s.listed[path.Dir(dir)] || s.isProbed(dir) {
+			if (seenByInstallers && s.listed[path.Dir(dir)]) || s.isProbed(dir) {
 				addFact("%q is a directory", dir)
 			}
 		}
@@ -112,20 +100,6 @@ func (in Inputs) Digest(tree Tree) string {
 
 	text := strings.Join(slices.Sorted(maps.Keys(facts)), "\n")
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(text)))
-}
-
-// conventionalNames holds the names by which build tools look up files.
-var conventionalNames = setOf(append(ProjectFiles(),
-	"__init__.py", "__about__.py", "__version__.py", "_version.py", "version.py"))
-
-// hasConventionalName reports whether build tools look for the file by its exact name. Such a file matters even if it
-// isn't read, and reading it says nothing about other files with the same extension.
-func hasConventionalName(name string) bool {
-	base := path.Base(name)
-	if base == "requirements.txt" {
-		return false // it's often one of several that a script finds with requirements*.txt
-	}
-	return conventionalNames[base]
 }
 
 // selector holds Inputs in a form that's quick to match paths against.

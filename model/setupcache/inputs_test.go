@@ -9,19 +9,20 @@ import (
 func treeOf(names string) Tree {
 	tree := Tree{}
 	for name := range strings.FieldsSeq(names) {
-		tree[name] = func() string { return "unchanged" }
+		unchanged := func() string { return "unchanged" }
+		tree[name] = File{Version: unchanged, Stat: unchanged}
 	}
 	return tree
 }
 
 func TestWhichNewFilesRerunASetup(t *testing.T) {
-	const project = "setup.py requirements.txt notes.txt train.py LICENSE data/a.txt " +
-		"lab/__init__.py lab/version.py lab/model.py lab/tools/a.py csrc/a.cu csrc/old.cu bin/a.py " +
-		"stub/__init__.py"
+	const project = "pyproject.toml train.py LICENSE data/a.txt wheels/a-1.whl " +
+		"lab/__init__.py lab/version.py lab/model.py lab/tools/a.py csrc/a.cu bin/a.py"
 	inputs := Inputs{
-		Read:   []string{"setup.py", "requirements.txt", "lab/version.py", "csrc/a.cu", "stub/__init__.py"},
-		Listed: []string{".", "lab", "lab/tools", "csrc", "bin", "stub"},
-		Probed: append(ProjectFiles(), "bin/run_*.py"),
+		Read:     []string{"pyproject.toml", "lab/version.py"},
+		Listed:   []string{".", "lab", "lab/tools", "csrc", "bin", "wheels"},
+		Probed:   append(ProjectFiles(), "bin/run_*.py", "csrc/*", "weights"),
+		Patterns: []string{"named"},
 	}
 
 	for _, test := range []struct {
@@ -29,22 +30,23 @@ func TestWhichNewFilesRerunASetup(t *testing.T) {
 		reruns bool
 		why    string
 	}{
-		{"plot.py", false, "setup.py was read by its name"},
-		{"lab/loss.py", false, "version.py was read by its name"},
+		{"plot.py", false, "it's a top-level script"},
+		{"lab/loss.py", false, "it's one more module"},
 		{"bin/b.py", false, "it doesn't match the script's pattern"},
 		{"data/b.json", false, "the directory wasn't listed"},
-		{"README.md", false, "no build tool searches for it"},
+		{"README.md", false, "no installer searches for it"},
 		{"figs/loss/a.png", false, "its new directory only has a figure"},
-		{"csrc/data/a.npy", true, "the setup may be copying csrc"},
-		{"csrc/b.cu", true, "another .cu file was compiled"},
+		{"csrc/data/a.npy", true, "every name in csrc matters"},
+		{"csrc/b.cu", true, "every name in csrc matters"},
 		{"lab/fast.pyx", true, "it's the first of its kind"},
 		{"lab/tools/__init__.py", true, "it makes a package"},
 		{"lab/layers/a.py", true, "its directory is new"},
 		{"lab/setup.py", true, "it's a project file"},
-		{"requirements-dev.txt", true, "a script may install requirements*.txt"},
+		{"wheels/a-2.whl", true, "it may be a newer release"},
 		{"Makefile", true, "it has no extension"},
 		{"bin/run_b.py", true, "it matches the script's pattern"},
-		{"stub/a.py", true, "every .py file there was read"},
+		{"weights/a.pt", true, "the script looked for its directory"},
+		{"named/a.ipynb", true, "the user named its directory"},
 	} {
 		reruns := inputs.Digest(treeOf(project+" "+test.file)) != inputs.Digest(treeOf(project))
 		if reruns != test.reruns {
@@ -60,32 +62,13 @@ func TestRemovingAFileThatWasReadRerunsASetup(t *testing.T) {
 	}
 }
 
-func TestDocumentsThatRerunASetup(t *testing.T) {
-	const project = "berth.yaml README.md CHANGES.rst train.py"
-	readme := Inputs{Listed: []string{"."}, Read: []string{"README.md"}}
-	if readme.Digest(treeOf(project+" NOTES.md")) != readme.Digest(treeOf(project)) {
-		t.Error("a new note reruns a setup that has read the README")
+// Earlier versions recorded too few inputs for a setup with a build script.
+func TestEarlierRecordsDoNotMatch(t *testing.T) {
+	earlier := Observation{
+		Inputs: Inputs{Read: []string{"setup.py"}},
+		Digest: "e353e76cb8e6baba75a89ee882cd1def09709032756a192ceb6bbca77eb80735",
 	}
-
-	for file, inputs := range map[string]Inputs{
-		"NEWS.rst":      {Listed: []string{"."}, Read: []string{"CHANGES.rst"}},
-		"copied.png":    {Listed: []string{"."}, Read: strings.Fields(project)},
-		"weights/a.pt":  {Probed: []string{"weights"}},
-		"data/a.csv":    {Probed: []string{"**/*.csv"}},
-		"named/a.ipynb": {Patterns: []string{"named"}},
-	} {
-		if inputs.Digest(treeOf(project+" "+file)) == inputs.Digest(treeOf(project)) {
-			t.Errorf("%s doesn't rerun a setup with %+v", file, inputs)
-		}
-	}
-}
-
-func TestFirstScriptOnlyRerunsASetupThatReadsScripts(t *testing.T) {
-	const project = "setup.py install.sh lab/__init__.py"
-	inputs := Inputs{Listed: []string{".", "lab"}, Read: []string{"setup.py", "install.sh"}}
-	for file, want := range map[string]bool{"train.py": false, ".berthignore": false, "patch.sh": true, "lab/a.sh": true} {
-		if reruns := inputs.Digest(treeOf(project+" "+file)) != inputs.Digest(treeOf(project)); reruns != want {
-			t.Errorf("%s: reruns is %t", file, reruns)
-		}
+	if earlier.Inputs.Digest(treeOf("setup.py kernels/add_cuda.py")) == earlier.Digest {
+		t.Error("the image is reused")
 	}
 }

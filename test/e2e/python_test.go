@@ -110,7 +110,7 @@ func (project pythonProject) try(p *person, dir string) {
 	p.write(dir+"/src/lab/model.py", "layers = 1")
 	// A single argument is a single write, so a shell's prompt on stderr can't land in the middle of it.
 	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(f'{lab.version} in {sys.prefix}.')")
-	p.write(dir+"/train.ipynb", trainNotebook) // the first file of a kind would rerun the setup
+	p.write(dir+"/train.ipynb", trainNotebook) // a new file would rerun setup.py
 	run(guide[0], false, "for a "+project.tool+" project")
 	run(job, true, "first in "+project.prefix+".")
 
@@ -118,10 +118,10 @@ func (project pythonProject) try(p *person, dir string) {
 	want := "edited in " + project.prefix + "."
 	run(job, false, want)
 
-	// New source files can be imported without another setup.
+	// New source files can be imported without another setup, unless a build script may be looking for them.
 	p.write(dir+"/plot.py", "import lab.loss")
 	p.write(dir+"/src/lab/loss.py", "print('a new module')")
-	run("berth run --trust -- python plot.py", false, "a new module")
+	run("berth run --trust -- python plot.py", project.files["setup.py"] != "", "a new module")
 
 	if project.files["fast.c"] != "" {
 		const show = "berth run --trust -- python -c 'import lab.fast; print(lab.fast.__doc__)'"

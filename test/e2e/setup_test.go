@@ -66,6 +66,18 @@ func TestSetupFollowsWhatItRead(t *testing.T) {
 	anna.train("lab", "b3", true)
 }
 
+func TestSetupRerunsForAFileThatItsScriptWouldFind(t *testing.T) {
+	anna := newSetupUser(t)
+	anna.write("lab/berth.yaml", cloned+"setup: sh build.sh\ntasks:\n  train: echo built $(cat /built)\n")
+	anna.write("lab/build.sh", "find kernels -name '*_cuda.py' >/built\n")
+	anna.write("lab/kernels/util.py", "1")
+	anna.train("lab", "built", true)
+	anna.write("lab/kernels/util.py", "2")
+	anna.train("lab", "built", false)
+	anna.write("lab/kernels/add_cuda.py", "1")
+	anna.train("lab", "built kernels/add_cuda.py", true)
+}
+
 // The client is gone before the setup ends, and berthd is killed before it can save the image.
 func TestServerFinishesASetup(t *testing.T) {
 	anna := newSetupUser(t)

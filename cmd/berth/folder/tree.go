@@ -17,21 +17,21 @@ import (
 // Tree describes the selected files as a container will see them, for the setup cache. That cache reuses the result of
 // a project's setup command as long as the files that the command depends on haven't changed.
 //
-// The tree maps each file's name to a function that returns the file's version, a string that identifies its content.
-// A file is read only when its version is needed, and at most once.
+// A file is read only when its version, a string that identifies its content, is needed, and at most once.
 func (s *Selection) Tree() setupcache.Tree {
 	tree := setupcache.Tree{}
 	for _, e := range s.Entries {
 		switch e.Info.Mode().Type() {
 		case 0: // a regular file
-			tree[e.Name] = sync.OnceValue(e.versionInContainer)
+			tree[e.Name] = setupcache.File{Version: sync.OnceValue(e.versionInContainer), Stat: e.statInContainer}
 		case fs.ModeSymlink:
 			target, _ := os.Readlink(e.File) // on error, the empty target matches no cached setup
 
 			// If the upload rewrites the link's target, the container sees the rewritten one.
 			archivePath := path.Join(s.Sources[0].Name, e.Name)
 			target = filepath.ToSlash(cmp.Or(s.targets[archivePath], target))
-			tree[e.Name] = func() string { return setupcache.LinkVersion(target) }
+			version := func() string { return setupcache.LinkVersion(target) }
+			tree[e.Name] = setupcache.File{Version: version, Stat: version}
 		}
 	}
 	return tree
@@ -90,4 +90,19 @@ func (e Entry) versionInContainer() string {
 		return ""
 	}
 	return version
+}
+
+// statInContainer returns the file's setupcache.FileStat, or "" if that can't be determined.
+func (e Entry) statInContainer() string {
+	if !platform.IsWindows {
+		return setupcache.FileStat(e.Info.Size(), e.Info.Mode()&0o100 != 0)
+	}
+
+	// Windows has no executable bit, so the upload goes by the file's content.
+	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
+	if err != nil {
+		return ""
+	}
+	defer file.Close()
+	return setupcache.FileStat(e.Info.Size(), archive.ModeOf(e.Info, file)&0o100 != 0)
 }

@@ -29,7 +29,7 @@ func TestUploadRechecksSetupInputs(t *testing.T) {
 		write("core.c", "old")
 		write("train.py", "old")
 		version, _ := setupcache.FileVersion(strings.NewReader("old"), false)
-		u.setup.Digest = u.setup.Inputs.Digest(setupcache.Tree{"core.c": func() string { return version }})
+		u.setup.Digest = u.setup.Inputs.Digest(setupcache.Tree{"core.c": {Version: func() string { return version }}})
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodGet { // the files are selected, but not yet packed
 				write(edited, "new")
