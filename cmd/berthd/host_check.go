@@ -43,6 +43,7 @@ func checkHostCommand() *cobra.Command {
 
 		checks := checkDataLocation(c)
 		checks = append(checks, checkDNS(c)...)
+		checks = append(checks, checkRouting(cmd.Context(), c)...)
 		checks = append(checks, checkFirewall(cmd.Context(), c, peers)...)
 		return out.Encode(checks)
 	}

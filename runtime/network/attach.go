@@ -102,7 +102,7 @@ func isBridgePortUp(link, bridge netlink.Link) bool {
 // create sets up a new attachment and adds it to records. It saves the record first, so that a crash can't leak the
 // other parts, and applies the firewall rules before packets can flow.
 func (n *Networks) create(ctx context.Context, r record, records map[string]record) error {
-	bridge, _, err := n.ensureHost()
+	bridge, _, err := n.ensureHost(ctx)
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,10 @@
 package network
 
 import (
+	"context"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 
@@ -12,8 +14,14 @@ import (
 
 // ensureHost sets up the bridge that all containers share and the sysctls that they need. missing describes each thing
 // that ensureHost had to create or fix, so that Repair can report it.
-func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
-	bridge, missing, err = n.ensureBridge()
+func (n *Networks) ensureHost(ctx context.Context) (bridge netlink.Link, missing []string, err error) {
+	// Forwarding comes first, because findForwardingOwner takes an existing bridge for an earlier version's.
+	forwarding, err := n.enableForwarding(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	bridge, created, err := n.ensureBridge()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -22,7 +30,7 @@ func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	missing = append(missing, changed...)
+	missing = slices.Concat(forwarding, created, changed)
 
 	if bridge.Attrs().Flags&net.FlagUp == 0 {
 		missing = append(missing, "bridge "+n.bridge+" was down")

@@ -13,6 +13,8 @@ import (
 
 // Clear removes everything that this package created on the host: container networks, firewall rules, bridges and
 // directories. Call it when berth is uninstalled.
+//
+// Forwarding stays on, because Docker or a VPN may rely on it by now. So the routing rule stays too.
 func (n *Networks) Clear(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -40,6 +42,7 @@ func (n *Networks) Clear(ctx context.Context) error {
 	return errors.Join(
 		os.RemoveAll(n.dir),
 		os.RemoveAll(n.subnetFile()),
+		os.RemoveAll(n.forwardingFile()),
 		os.RemoveAll(filepath.Join(n.runDir, "netns")),
 		os.RemoveAll(filepath.Join(n.runDir, "sys")),
 	)

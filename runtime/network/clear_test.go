@@ -18,6 +18,7 @@ func TestClearRestoresRuleset(t *testing.T) {
 			mustRun(t, "nft", "flush", "ruleset")
 			t.Cleanup(func() { mustRun(t, "nft", "flush", "ruleset") })
 			mustRun(t, command...)
+			bootHost(t, "1") // otherwise, berth leaves its routing rule
 			list := func() string {
 				rules, err := run(t.Context(), "", "sh", "-c", "nft list tables; iptables -S")
 				if err != nil {

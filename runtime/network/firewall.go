@@ -2,6 +2,7 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -23,6 +24,9 @@ import (
 type firewall struct {
 	bridge string
 
+	// table is the name of the nftables table, or empty for the bridge's own.
+	table string
+
 	// applied is the text of the rules that this process last loaded, or empty if it isn't known what the kernel has.
 	applied string
 
@@ -42,7 +46,7 @@ type firewall struct {
 
 // tableName returns the name of berth's nftables table. It has a prefix because the bridge's name could be an nft
 // keyword.
-func (f *firewall) tableName() string { return "berth-" + f.bridge }
+func (f *firewall) tableName() string { return cmp.Or(f.table, "berth-"+f.bridge) }
 
 // tableDeletion returns nft commands that delete the table. They add it first, so they succeed even if it's missing.
 func (f *firewall) tableDeletion() string {

@@ -44,6 +44,9 @@ type Config struct {
 	// runtime.ReservedNetworks.
 	Allow []string
 
+	// AllowRouting turns off the rule that drops connections between the host's physical networks.
+	AllowRouting bool
+
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 
@@ -69,6 +72,7 @@ type Networks struct {
 	gangPort      int
 	policy        atomic.Pointer[Policy]
 	resolvPaths   []string // the host's resolv.conf files, in order of preference
+	hostRoot      string   // where to look for the host's sysctl configuration
 	log           *slog.Logger
 	firewall      *firewall
 
@@ -76,6 +80,11 @@ type Networks struct {
 	mu      sync.Mutex
 	subnet  netip.Prefix
 	gateway netip.Addr // the bridge's address
+
+	// routing holds the routing rule. ownsForwarding is whether berth has turned forwarding on in this boot, or nil
+	// until that has been looked up.
+	routing        *firewall
+	ownsForwarding *bool
 
 	// lastAddress is the most recently assigned address. The search for a free one continues from there, so that
 	// released addresses are reused as late as possible.
@@ -97,6 +106,8 @@ func New(cfg Config) (*Networks, error) {
 	n := &Networks{
 		bridge:        cfg.Bridge,
 		firewall:      &firewall{bridge: cfg.Bridge},
+		routing:       &firewall{table: RoutingTable},
+		hostRoot:      "/",
 		log:           cmp.Or(cfg.Log, slog.Default()),
 		gangPort:      cmp.Or(cfg.GangPort, DefaultGangPort),
 		choosesSubnet: cfg.Subnet == "",

@@ -9,17 +9,21 @@ import (
 )
 
 // Policy holds the network settings that can change while containers are running: the fallback DNS servers, the
-// networks that containers can't reach, and the exceptions to that list.
+// networks that containers can't reach, the exceptions to that list, and whether the host may be a router.
 type Policy struct {
 	dns         []netip.Addr
 	deny, allow []netip.Prefix
+
+	allowsRouting bool
 }
 
 // DenyList returns the networks that the operator has blocked, along with the exceptions.
 func (p Policy) DenyList() runtime.DenyList { return runtime.DenyList{Deny: p.deny, Allow: p.allow} }
 
-// ParsePolicy builds a Policy from cfg's DNS, Deny and Allow fields.
+// ParsePolicy builds a Policy from cfg's DNS, Deny, Allow and AllowRouting fields.
 func ParsePolicy(cfg Config) (p Policy, err error) {
+	p.allowsRouting = cfg.AllowRouting
+
 	for _, server := range cfg.DNS {
 		address, err := netip.ParseAddr(server)
 		if err != nil {

@@ -16,15 +16,22 @@ import (
 // sysctls, and the containers' interfaces. If nothing is wrong, it only lists the rules and reads the interfaces'
 // state.
 //
-// With no containers, Repair restores only the nftables table, and only if this process created it. The table is needed
-// even then, because it keeps this host's users from sending packets into the private networks of gangs (groups of
-// containers that can span hosts).
+// With no containers, Repair restores only the routing rule (see forwarding.go) and, if this process created it, the
+// bridge's nftables table. The table is needed even then, because it keeps this host's users from sending packets into
+// the private networks of gangs (groups of containers that can span hosts).
 //
 // A missing network namespace can't be restored, because only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
+	fixedRouting, routingErr := n.ensureRoutingRule(ctx)
+	fixed, err := n.repairContainerNetwork(ctx)
+	return slices.Concat(fixedRouting, fixed), errors.Join(routingErr, err)
+}
+
+// repairContainerNetwork is Repair without the routing rule.
+func (n *Networks) repairContainerNetwork(ctx context.Context) ([]string, error) {
 	records, err := n.records()
 	if err != nil {
 		return nil, err
@@ -57,7 +64,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return fixedRules, err
 	}
 
-	bridge, fixedHost, err := n.ensureHost()
+	bridge, fixedHost, err := n.ensureHost(ctx)
 	if err != nil {
 		return slices.Concat(fixedRules, fixedChains), err
 	}

@@ -225,7 +225,7 @@ func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record
 		return nil
 	}
 
-	if _, _, err := n.ensureHost(); err != nil {
+	if _, _, err := n.ensureHost(ctx); err != nil {
 		return err
 	}
 	return n.applyRules(ctx, records)

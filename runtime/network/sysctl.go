@@ -19,8 +19,6 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 		name, value string
 		optional    bool // whether the setting may not exist
 	}{
-		{name: "net/ipv4/ip_forward", value: "1"},
-
 		// Ports published on 127.0.0.1 need the kernel to route loopback traffic to the bridge. Firewall rules block
 		// all other traffic between loopback addresses and containers.
 		{name: "net/ipv4/conf/" + n.bridge + "/route_localnet", value: "1"},

@@ -63,6 +63,46 @@ func uplinks() ([]string, error) {
 	return names, nil
 }
 
+// exceptionsToKinds returns the sorted names of the interfaces whose kind doesn't tell whether they're on a physical
+// network. physical has the bridges that hold a NIC, and the veth that stands in for the NIC of a host that's itself a
+// container. virtual has interfaces such as a VLAN on a bridge of virtual machines.
+func exceptionsToKinds() (physical, virtual []string, err error) {
+	uplinkNames, err := uplinks()
+	if err != nil {
+		return nil, nil, err
+	}
+	links, err := listLinks()
+	if err != nil {
+		return nil, nil, err
+	}
+
+	isVirtual := map[int]bool{} // keyed by interface index
+	for _, link := range links {
+		attrs := link.Attrs()
+		switch kind := link.Type(); {
+		case kind == "device" || slices.Contains(lanKinds, kind):
+		case kind == "dsa": // a port of a built-in switch
+			physical = append(physical, attrs.Name)
+		case slices.Contains([]string{"bridge", "openvswitch", "veth"}, kind) && slices.Contains(uplinkNames, attrs.Name):
+			physical = append(physical, attrs.Name)
+		case kind != "veth": // there's no telling where a veth leads, so a VLAN on one is judged by its own kind
+			isVirtual[attrs.Index] = true // including a VPN that has the default route
+		}
+	}
+
+	for _, link := range links {
+		attrs := link.Attrs()
+		hasLocalParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0
+		if hasLocalParent && isVirtual[attrs.ParentIndex] {
+			virtual = append(virtual, attrs.Name)
+		}
+	}
+
+	slices.Sort(physical)
+	slices.Sort(virtual)
+	return physical, virtual, nil
+}
+
 // allRoutes returns the IPv4 and IPv6 routes from all routing tables. It retries if a concurrent change interrupts the
 // netlink dump.
 func allRoutes() (routes []netlink.Route, err error) {

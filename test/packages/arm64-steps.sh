@@ -43,7 +43,7 @@ passed "a container runs with a simulated GPU, a volume, a memory limit and a se
 berth admin doctor || true
 
 expect Removing dpkg --remove berth
-[[ $(daemon_pid) == 0 && -z $(nft list ruleset) && $(</proc/mounts) != *berth* ]]
+[[ $(daemon_pid) == 0 && -z $(nft list tables | grep -v berth-routing) && $(</proc/mounts) != *berth* ]]
 rpm --install --nodeps /mnt/*.rpm # Debian's rpm doesn't know the packages of dpkg
 systemctl is-active --quiet berthd
 eventually data berth exec box -- sh -c 'echo alive >/dev/shm/mark && cat /data/file'

@@ -444,7 +444,7 @@ pgrep -af '[c]ontainerd.*berth' || true
 kill -0 %s 2>/dev/null && echo the container lives || true
 systemctl is-active --quiet berth-guard && echo the guard lives || true
 ip -o link show type bridge | grep berth || true
-nft list tables | grep berth || true; iptables -S | grep BERTH || true`
+nft list tables | grep berth | grep -v berth-routing || true; iptables -S | grep BERTH || true`
 	out, err := h.sh(ctx, left, pid)
 	if err == nil && out != "" {
 		err = fmt.Errorf("left after purge:\n%s", out)

@@ -3,7 +3,7 @@
 
 # snapshot prints the host's firewall, interfaces, mounts, units and processes.
 snapshot() {
-	nft --stateless list ruleset
+	nft --stateless list ruleset | sed '/^table inet berth-routing {/,/^}/d' # it stays as long as forwarding does
 	iptables-save | sed '/^#/d; s/ \[[0-9:]*\]$//'
 	ip -o link | cut -d: -f2
 	ip -4 route show table all
