@@ -284,6 +284,7 @@ func (a *Agent) initComponents() {
 	a.meter = samples.NewMeter(a.samples, samples.Config{
 		GPU:                 cfg.Devices.GPU,
 		Usage:               cfg.Runtime.Usage,
+		AwaitFileWrite:      cfg.Runtime.AwaitFileWrite,
 		Holders:             a.checkpoint.DeviceHolders,
 		Running:             a.runningRuns,
 		Log:                 cfg.Log,

@@ -22,8 +22,8 @@ const (
 )
 
 // reportIdleRuns updates a.idleRuns, and tells the cluster which runs with an idle timeout have become idle or active
-// again. A run is active while it uses any of its GPUs, its CPUs are busy, or its connections carry traffic. A job is
-// also active while it writes files or log lines.
+// again. A run is active while it uses any of its GPUs, its CPUs are busy, its connections carry traffic, or it keeps
+// writing files. For a job, any file or log line is enough.
 func (a *Agent) reportIdleRuns(gpuSamples []gpu.Sample) {
 	byGPU := map[string]gpu.Sample{}
 	for _, sample := range gpuSamples {
@@ -121,10 +121,16 @@ func (a *Agent) coresInUse(run string) float64 {
 	return a.samples.Mean(run, model.RunCPU, busySpan)
 }
 
-// isWriting reports whether the run is a job that has recently written to a file or its log, as a slow download does.
-// Other kinds of runs don't count, because even a forgotten notebook keeps autosaving and logging browser requests.
+// isWriting reports whether the run is busy writing, as a slow download is. For a job, one recent write to a file or
+// its log is enough. Other runs must keep writing files, because even a forgotten notebook autosaves now and then, and
+// logs the browser's requests.
 func (a *Agent) isWriting(assignment *model.Assignment) bool {
-	return assignment.Kind == model.KindJob && time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
+	if assignment.Kind == model.KindJob {
+		return time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
+	}
+
+	// With a short idle timeout, the writes have to count before the run is reported as idle.
+	return a.meter.KeepsWritingFiles(assignment.Run, assignment.Spec.IdleWarningAfter())
 }
 
 // idleSampleOf returns the run's sample from the latest measurement, or nil if there is none.

@@ -24,6 +24,8 @@ type Meter struct {
 	store  *Store
 	latest atomic.Pointer[deviceSamples] // nil until the first measurement
 	writes sync.Map                      // maps each run ID to its writeState
+
+	fileWrites sync.Map // maps the ID of each run whose files are watched to its *fileWrites
 }
 
 // Config configures a Meter. All fields are required.
@@ -31,6 +33,8 @@ type Config struct {
 	GPU gpu.Driver
 	// Usage returns the resource usage of a run's container.
 	Usage func(ctx context.Context, run string) (runtime.Usage, error)
+	// AwaitFileWrite waits until a run's container writes to a file that isn't a log.
+	AwaitFileWrite func(ctx context.Context, run string) error
 	// Holders returns the IDs of the runs that a device is allocated to.
 	Holders func(device string) []string
 	// Running returns the runs whose containers are running.
@@ -199,6 +203,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			if err == nil {
 				m.noteWrites(run, usage.Written)
 			}
+			m.startWatchingFiles(ctx, running.Assignment)
 		}
 
 		// Forget the runs that have stopped.
@@ -206,6 +211,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 			if _, running := current[run]; !running {
 				m.store.Remove(run)
 				m.writes.Delete(run)
+				m.stopWatchingFiles(run)
 			}
 		}
 

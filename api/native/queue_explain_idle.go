@@ -90,8 +90,10 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while its CPUs are busy"
 	case idle.Use == model.UseOfConnections:
 		return "won't be stopped while it has network activity, such as a shell or web app in use"
-	case idle.Use == model.UseOfWrites:
+	case idle.Use == model.UseOfWrites && run.Kind == model.KindJob:
 		return "won't be stopped while it's writing files or log lines"
+	case idle.Use == model.UseOfWrites:
+		return "won't be stopped while it keeps writing files"
 	case hasBusyRelatives && !inGang:
 		return "won't be stopped while jobs that it submitted are queued or running"
 	case hasBusyRelatives && inGang:

@@ -12,6 +12,7 @@ import (
 	"berth/internal/message"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
+	"berth/runtime/containerd/filewrites"
 )
 
 // answerTimeout is a short timeout for containerd calls where the caller has a fallback if there's no response.
@@ -110,4 +111,16 @@ func (r *Runtime) Usage(ctx context.Context, id string) (runtime.Usage, error) {
 		return runtime.Usage{}, fmt.Errorf("read usage for container %s: %w", id, err)
 	}
 	return r.cgroups.Usage(path), nil
+}
+
+// AwaitFileWrite implements runtime.Runtime.
+func (r *Runtime) AwaitFileWrite(ctx context.Context, id string) error {
+	path, err := r.findCgroupPath(ctx, id)
+	if err != nil {
+		return fmt.Errorf("watch the files of container %s: %w", id, err)
+	}
+	if err := filewrites.Await(ctx, r.cgroups.Processes(path)); err != nil {
+		return fmt.Errorf("watch the files of container %s: %w", id, err)
+	}
+	return nil
 }

@@ -23,6 +23,9 @@ import (
 // the conformance suite's test image (see Host.Archive): "/bin/workload" with "exit N", "ignore-term", "children" or
 // "count".
 type Fake struct {
+	// fileWatchers maps a container's ID to the channel that AwaitFileWrite is waiting on.
+	fileWatchers sync.Map
+
 	mu         sync.Mutex
 	images     map[string]runtime.Image // keyed by reference
 	remotes    map[string]remote        // images in the simulated registries, keyed by reference

@@ -247,6 +247,28 @@ func (f *Fake) AddWritten(id string, bytes int64) {
 	f.mustHave(id).written += bytes
 }
 
+// AwaitFileWrite implements runtime.Runtime. It waits for a call to WriteUserFile.
+func (f *Fake) AwaitFileWrite(ctx context.Context, id string) error {
+	written := make(chan struct{})
+	f.fileWatchers.Store(id, written)
+	defer f.fileWatchers.CompareAndDelete(id, written)
+
+	select {
+	case <-written:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// WriteUserFile makes a running container write a page to a file that isn't a log.
+func (f *Fake) WriteUserFile(id string) {
+	f.AddWritten(id, 4096)
+	if written, watched := f.fileWatchers.LoadAndDelete(id); watched {
+		close(written.(chan struct{}))
+	}
+}
+
 // SetCores sets how many cores a running container uses from now on.
 func (f *Fake) SetCores(id string, cores float64) {
 	f.mu.Lock()

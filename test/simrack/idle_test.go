@@ -97,6 +97,46 @@ func TestHungJobIsStopped(t *testing.T) {
 	})
 }
 
+func TestNotebookThatKeepsWritingFilesIsNotIdle(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, GPUs: 4}, func(t *testing.T, r *Rack) {
+		host := r.Hosts[0]
+		runs := map[string]string{}
+		for name, timeout := range map[string]string{"busy": "25m", "hasty": "5m", "autosaves": "25m", "logs": "5m"} {
+			host.do("up " + name + " --gpus 1 --idle-timeout " + timeout + " --image " + Image)
+			runs[name] = instanceNamed(host.User, name).Run
+		}
+		stopAllWork(host)
+
+		const step = 20 * time.Second
+		for elapsed := time.Duration(0); elapsed < 27*time.Minute; elapsed += step {
+			if pauses := elapsed%(8*time.Minute) >= 6*time.Minute+step; !pauses {
+				host.Containers.WriteUserFile(runs["busy"])
+			}
+			host.Containers.WriteUserFile(runs["hasty"])
+			if elapsed%(2*time.Minute) == 0 && elapsed < 24*time.Minute {
+				host.Containers.WriteUserFile(runs["autosaves"])
+			}
+			if elapsed < 4*time.Minute {
+				host.Containers.AddWritten(runs["logs"], 4096)
+			}
+			time.Sleep(step)
+
+			if elapsed == 6*time.Minute {
+				wantResponse(t, host.do("ps -a"), "logs +root +STOPPED +idle")
+			}
+		}
+
+		wantResponse(t, host.do("ps -a"), "autosaves +root +STOPPED +idle")
+		for _, name := range []string{"busy", "hasty"} {
+			wantResponse(t, host.do("get "+name), "won't be stopped while it keeps writing files")
+		}
+
+		time.Sleep(7 * time.Minute)
+		wantResponse(t, host.do("ps -a"), "hasty +root +STOPPED +idle")
+	})
+}
+
 func TestNeighborDoesNotKeepAnIdleFractionRunning(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, GPUs: 1, Sharing: "timeslice"}, func(t *testing.T, r *Rack) {
