@@ -25,6 +25,15 @@ type AuditRecord struct {
 	RequestID string    `json:"request_id,omitempty" cbor:"11,keyasint,omitempty"`
 	Count     uint64    `json:"count,omitempty" cbor:"13,keyasint,omitempty" doc:"number of similar requests by this actor on the same day (UTC), including those that weren't logged individually"`
 	Hash      string    `json:"hash" cbor:"12,keyasint" doc:"SHA-256 over this record and the previous record's hash"`
+
+	Changes []AuditChange `json:"changes,omitempty" cbor:"14,keyasint,omitempty" since:"2" doc:"settings that the request asked to change, and its options"`
+}
+
+// AuditChange is a setting that a request asked to change, or one of the request's options.
+type AuditChange struct {
+	Field string `json:"field" cbor:"1,keyasint" doc:"name of the setting or option, e.g. role"`
+	From  string `json:"from,omitempty" cbor:"2,keyasint,omitempty" doc:"value before the request, or none if it wasn't set; omitted for an option"`
+	To    string `json:"to,omitempty" cbor:"3,keyasint,omitempty" doc:"requested value, or none to remove it; omitted for private or long values, such as environment variables"`
 }
 
 // ChainHash computes the hash that the record must have, given the hash of the previous record.
@@ -41,6 +50,9 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 	}
 	if r.Instance != "" {
 		parts = append(parts, "instance "+r.Instance)
+	}
+	for _, c := range r.Changes {
+		parts = append(parts, "change "+c.Field, c.From, c.To)
 	}
 
 	// Prefix each part with its length, so that the boundaries between parts are unambiguous.

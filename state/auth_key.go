@@ -94,6 +94,11 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if err := t.keys.checkGrant(key); err != nil {
 		return err
 	}
+	if key.User != serviceUser(c.ID) {
+		if err := t.checkUserName(key.User); err != nil {
+			return err
+		}
+	}
 	// The new key can't outlive the caller's credential, or work from more addresses.
 	if err := t.keys.confine("the API key", &key.Restrictions); err != nil {
 		return err

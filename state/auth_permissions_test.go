@@ -57,7 +57,7 @@ var rolesActions = []rolesAction{
 			"remove-member w1 tom", "remove-member w1 olly", "block w1 tom", "unblock w1 tom", "revoke-key k-olly"}},
 	{"Archive and delete the workspace", []string{"archive w1", "delete-workspace w1"}},
 	{"Add and remove cluster users, and create and rotate other users' API keys", []string{"member w1 new",
-		"issue new workspace workspace=w1 user=carl", "rotate k-carl", "rotate k-olly", "RemoveUser User=carl"}},
+		"issue new workspace workspace=w1 user=carl", "rotate k-carl", "rotate k-olly", "RemoveUser User=carl", "ReinstateUser User=gone"}},
 	{"Change the plan, spending limit, monthly run limit and limit ceilings, and block owners",
 		[]string{"update w1 plan=enterprise", "update w1 spending=1", "update w1 month=1",
 			"update w1 most-daily=1", "update w1 default", "block w1 olly", "unblock w1 olly"}},
@@ -93,6 +93,7 @@ member w1 tom role=admin
 member w1 mary
 member w1 carl
 member w0 vera
+RemoveUser User=gone
 project p1 in=w1
 secret OURS in=w1 shared
 price cpu=0

@@ -41,6 +41,12 @@ func (c *StartExternal) apply(t *entryTx) error {
 		if _, err := t.requireWorkspaceAdmin(c.Workspace); err != nil {
 			return err
 		}
+		if err := t.checkUserNameIn(w, c.User); err != nil {
+			return err
+		}
+		if err := checkNotRetired(t, c.User); err != nil && t.env.ChecksNames {
+			return err
+		}
 	}
 
 	run := &model.Run{

@@ -227,6 +227,9 @@ func (t restorer) reconcile(present View) {
 	for u := range knownUsers.Scan(present, "id") {
 		knownUsers.Put(t, u)
 	}
+	for r := range providerRoles.Scan(present, "id") {
+		providerRoles.Put(t, r)
+	}
 	for l := range signOuts.Scan(present, "id") {
 		signOuts.Put(t, l)
 	}

@@ -138,13 +138,15 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		cluster = &model.Cluster{Version: 1} // until the cluster is initialized, allow only the oldest version
 	}
 
+	fromUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
+	by.ChecksNames = fromUser
+	by.AuditsChanges = fromUser
 	by.IgnoresProse = true
 
 	// gate.Remove strips the fields that are too new and lists them. If the whole value is too new, it lists that
 	// instead, and returns nil for the value.
 	cmd, removed := gate.Remove(cmd, cluster.Version)
 	by, removedFromCaller := gate.Remove(by, cluster.Version)
-	fromUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
 	commandTooNew := cmd == nil
 	for _, f := range append(removed, removedFromCaller...) {
 		userNeedsField := fromUser && !f.IsOptional

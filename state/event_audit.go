@@ -42,10 +42,17 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		Key:       t.env.Key,
 		Instance:  t.env.Instance,
 		Role:      t.env.Role,
-		Action:    auditActions[typeOf(cmd)],
+		Action:    cmp.Or(t.auditDetails.action, auditActions[typeOf(cmd)]),
 		Target:    cmp.Or(res.Object, commandTarget(cmd)),
 		Result:    "ok",
 		RequestID: t.env.RequestID,
+	}
+
+	// A rejected command about a member has the workspace as its target. Otherwise there's no need to name the user twice.
+	for _, c := range t.auditDetails.changes {
+		if c != (model.AuditChange{Field: "user", To: record.Target}) {
+			record.Changes = append(record.Changes, c)
+		}
 	}
 
 	if res.Err != nil {

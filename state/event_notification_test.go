@@ -22,7 +22,7 @@ func showQueue(v View, id string) (out string) {
 var unannounced = map[string]string{
 	"cluster": "clock_reset recovered restored updated", "image": "named reinstated unnamed withdrawn", "price": "removed set", "registry": "removed set",
 	"device":   "cleared forgotten moved released repair_canceled repair_started replaced",
-	"instance": "created entered extended gone restored updated woken", "key": "created revoked rotated", "token": "created revoked", "user": "removed",
+	"instance": "created entered extended gone restored updated woken", "key": "created revoked rotated", "token": "created revoked", "user": "demoted reinstated removed",
 	"kill_switch": "off on", // the ends of the runs are announced
 	"member":      "added blocked changed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",

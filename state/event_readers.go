@@ -60,7 +60,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByAdmins, "image", "reinstated withdrawn"},
 		{readByAdmins, "registry", "removed set"},
 		{readByAdmins, "token", "created revoked"},
-		{readByAdmins, "user", "removed"},
+		{readByAdmins, "user", "demoted reinstated removed"},
 	} {
 		for event := range strings.FieldsSeq(row.events) {
 			byType[row.object+"."+event] = row.readers

@@ -103,6 +103,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	knownUsers,
 	cacheClears,
 	signOuts,
+	knownCallers, providerRoles,
 })
 
 // unsavedTables lists the tables that snapshots leave out.

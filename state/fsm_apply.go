@@ -214,6 +214,10 @@ func (t *entryTx) applyCommand(cmd Command) error {
 	}
 	t.atNewestVersion = cluster != nil && cluster.Version == Version
 
+	if t.env.AuditsChanges {
+		t.auditDetails, _ = detailsForAudit(t.view(), cmd)
+	}
+
 	if err := t.keys.checkCaller(cmd); err != nil {
 		return err
 	}
@@ -224,6 +228,9 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 	if err := commandKinds[typeOf(cmd)].access(t); err != nil {
+		return err
+	}
+	if err := t.registerCaller(cmd); err != nil {
 		return err
 	}
 

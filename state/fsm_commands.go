@@ -160,6 +160,8 @@ var commandKinds = map[Type]commandKind{
 	640: forAdmins(&RemoveUser{}),
 	641: forAll(&EnterInstance{}),
 	642: forSystem(&SignOut{}),
+	643: forAdmins(&ReinstateUser{}),
+	644: forAdmins(&SetProviderRole{}),
 
 	650: forAll(&MoveVolume{}),
 	651: forSystem(&EndMove{}),

@@ -60,7 +60,8 @@ func (w *world) show(l *line) (string, bool) {
 		}
 	case "audit":
 		for r := range v.Audits(uint64(l.number("from", 0))) {
-			fmt.Fprintf(&out, "%d: %s (%s %q) %s %q in %q: %s\n", r.Number, r.Actor, r.Role, r.Key, r.Action, r.Target, r.Workspace, r.Result)
+			fmt.Fprintf(&out, "%d: %s (%s %q) %s %q in %q: %s%s\n", r.Number, r.Actor, r.Role, r.Key, r.Action, r.Target, r.Workspace, r.Result,
+				showAuditChanges(r.Changes))
 		}
 	case "keys":
 		for k := range v.Keys() {

@@ -42,6 +42,10 @@ type Caller struct {
 	// IgnoresProse selects the rules whose outcomes don't depend on wording (see fsm_prose.go). FitToVersion sets it on
 	// every entry from cluster version 2 on.
 	IgnoresProse bool `cbor:"11,keyasint,omitempty" since:"2,optional"`
+	// ChecksNames selects the rules for new user names (see user_names.go), and AuditsChanges the audit records that say
+	// which way a change went (see event_audit_changes.go). FitToVersion sets both for users' entries.
+	ChecksNames   bool `cbor:"643,keyasint,omitempty" since:"2,optional"`
+	AuditsChanges bool `cbor:"644,keyasint,omitempty" since:"2,optional"`
 }
 
 // SecretProposer proposes a command that creates a secret, and returns the secret that took effect. For a repeated

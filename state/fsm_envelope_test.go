@@ -298,6 +298,8 @@ func sampleCommands() []Command {
 		&ReinstateImage{Digest: "sha256:1"},
 		&ClearCaches{Workspace: "w1"},
 		&SignOut{User: "bob", Workspace: "w1", Session: "s1"},
+		&ReinstateUser{User: "bob"},
+		&SetProviderRole{User: "bob", Workspace: "w1", Role: model.RoleMember, ClaimedAt: unixMicro(1e15), OnlyDemotes: true},
 		&RecordSnapshot{At: time.Unix(1_700_000_000, 0).UTC(), FolderInBucket: "f"},
 		&RereadBucket{},
 		&FinishSetup{Job: "j1", Run: "r1", Digest: "sha256:1", Blobs: []model.ImageBlob{{Digest: "sha256:2", Bytes: 1}},

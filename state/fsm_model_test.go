@@ -174,6 +174,8 @@ func (m *modelRun) do(t *rapid.T, cmd Command, by Caller) Result {
 	m.index++
 	at := unixMicro(m.now + m.skew)
 	by.IgnoresProse = isAtVersion2(m.replicas[0].View())
+	by.ChecksNames = by.IgnoresProse && by.Role != model.RoleSystem && by.Role != model.RoleNode
+	by.AuditsChanges = by.ChecksNames
 	entry, err := Encode(cmd, by, at)
 	if err != nil {
 		t.Fatal(err)

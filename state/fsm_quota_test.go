@@ -34,6 +34,8 @@ var tableBounds = map[string]string{
 	"removed_users":   "one row for each workspace and user; only cluster admins add users, and the rows of programs go with their keys",
 	"sign_outs":       "as removed_users, with maxSignOuts in each row",
 	"users":           "only cluster admins and the identity provider bring in new names",
+	"callers":         "as users",
+	"provider_roles":  "one row for each membership, and for each cluster admin from the identity provider",
 	"reservations":    "only cluster admins, and MaxReservations",
 	"reaps":           "only cluster admins", "parts": "only cluster admins",
 	"notification_targets": "space", "notification_queue": "MaxQueuedNotifications for each target, in the space of the target",

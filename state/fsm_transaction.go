@@ -29,6 +29,8 @@ type entryTx struct {
 
 	// auditClass selects the limit on the caller's audit records. It's empty if there's no limit.
 	auditClass auditClass
+	// auditDetails is what the audit record says beyond the command's name and target.
+	auditDetails auditDetails
 	// atNewestVersion is set once the cluster is known to have this binary's Version. No command lowers the version.
 	atNewestVersion bool
 

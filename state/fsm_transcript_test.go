@@ -152,6 +152,8 @@ func (w *world) apply(cmd Command, by Caller) Result {
 	w.clock = w.clock.Add(time.Second)
 	before := w.store.View()
 	by.IgnoresProse = isAtVersion2(before)
+	by.ChecksNames = by.IgnoresProse && by.Role != model.RoleSystem && by.Role != model.RoleNode
+	by.AuditsChanges = by.ChecksNames
 	entry, err := Encode(cmd, by, w.clock)
 	if err != nil {
 		w.t.Fatal(err)

@@ -21,7 +21,7 @@ type knownUser struct {
 	IsOperator bool `cbor:"2,keyasint,omitempty"`
 }
 
-var knownUsers = memdb.NewTable("users", func(u *knownUser) []byte { return memdb.Key(u.Name) })
+var knownUsers = newNameTable("users", func(u *knownUser) string { return u.Name })
 
 func userExists(in memdb.Reader, name string) bool { return knownUsers.Get(in, "id", name) != nil }
 

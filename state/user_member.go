@@ -245,6 +245,13 @@ func (c *BlockUser) apply(t *entryTx) error {
 		return err
 	}
 
+	// Blocking a misspelled name would leave the real user free to start runs.
+	if members.Get(t, "id", w.ID, c.User) == nil {
+		if err := t.checkUserNameIn(w, c.User); err != nil {
+			return err
+		}
+	}
+
 	m := t.workspaces.copyMember(w, c.User)
 	if err := t.workspaces.checkBlock(&m); err != nil {
 		return err
@@ -301,6 +308,10 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin
 		return nil
 	}
 
+	if err := t.checkUserName(user); err != nil {
+		return err
+	}
+
 	exists := userExists(t, user)
 	name := model.ShellWord(user)
 	if !t.env.isClusterAdmin() {
@@ -317,11 +328,9 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin
 	// A cluster admin may have meant to create a user, without knowing that the name is taken.
 	if newLogin {
 		return model.Errorf(model.CodeConflict, "user %s already exists", user).
-			Advise("If this is the same person, add them without a new key. Otherwise, choose another name or "+
-				"remove the old user first: `berth admin user rm %s`", name)
+			Advise("If this is the same person, add them without a new key. Otherwise, choose another name")
 	}
-	t.result.Notice = fmt.Sprintf("user %s already exists. If you meant someone else, choose another name or "+
-		"remove the old user first: berth admin user rm %s", user, name)
+	t.result.Notice = fmt.Sprintf("user %s already exists. If you meant someone else, choose another name", user)
 	return nil
 }
 

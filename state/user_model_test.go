@@ -32,6 +32,11 @@ func (m *modelRun) people(t *rapid.T) {
 		cmd = &BlockUser{Workspace: ws, User: user, Blocked: upTo(t, 5, "block") == 0}
 	}
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
+
+	// There are only a few names, so keep them usable.
+	if _, isRemoval := cmd.(*RemoveUser); isRemoval {
+		m.do(t, &ReinstateUser{User: user}, rootCaller)
+	}
 }
 
 // chainKeys lets a cluster admin create a key in another name. Further credentials are created and rotated with such keys.

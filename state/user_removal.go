@@ -32,6 +32,8 @@ type removedUser struct {
 
 	// IsStaleInShares is true while shares still list a user who was removed from the cluster (see node_share.go).
 	IsStaleInShares bool `cbor:"5,keyasint,omitempty"`
+	// IsReinstated is true once a cluster admin has allowed the name to be used again (see user_names.go).
+	IsReinstated bool `cbor:"6,keyasint,omitempty" since:"2"`
 }
 
 // scopeCluster is the Scope of a user who was removed from the whole cluster by RemoveUser.
@@ -92,7 +94,7 @@ func (c *RemoveMember) apply(t *entryTx) error {
 
 // RemoveUser revokes all of a user's access and stops all of their work, even if they are a cluster admin or a
 // workspace's last owner. Keys that the user issued to others are revoked too, because the user has seen their secrets.
-// This is the only command that frees up a user name.
+// The name can't be used again until ReinstateUser allows it.
 type RemoveUser struct {
 	User string `cbor:"1,keyasint"`
 	// KeepIssued leaves the keys that the user issued to other users and service accounts valid.
@@ -115,6 +117,7 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		Message: c.User + " was removed from the cluster by " + t.env.Principal,
 	})
 
+	similar := similarName(t, c.User)
 	r := newRemoval(t)
 	removed := r.record(c.User, scopeCluster)
 	r.add("membership", t.workspacesOf(c.User)...)
@@ -132,12 +135,18 @@ func (c *RemoveUser) apply(t *entryTx) error {
 	// An unknown name isn't an error, because the state has no record of cluster admins who come from the identity
 	// provider. Just point out that the name may be wrong.
 	foundNothing := len(r.kinds) == 0 && r.keptVolumes == 0
+	if foundNothing && similar != "" && t.env.ChecksNames {
+		return model.Errorf(model.CodeNotFound, "user %q not found", c.User).
+			Advise("Did you mean %s?", model.ShellWord(similar))
+	}
 	if foundNothing && !userExists(t, c.User) {
 		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
 	}
 
 	r.markStaleInShares(removed)
 	knownUsers.DeleteAll(t, "id", c.User)
+	knownCallers.DeleteAll(t, "id", c.User)
+	providerRoles.DeleteAll(t, "id", c.User)
 	r.finish(c.User)
 	return nil
 }
@@ -367,6 +376,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
 	secrets.DeleteAll(r, "id", w.ID, user)
 	cacheClears.DeleteAll(r, "id", w.ID, user)
+	providerRoles.DeleteAll(r, "id", user, w.ID)
 	if sshKeys := authorizedKeys.Get(r, "id", w.ID, user); sshKeys != nil {
 		r.count("SSH key", len(sshKeys.Keys))
 		authorizedKeys.Delete(r, sshKeys)
@@ -546,6 +556,8 @@ func (t restorer) repeatRemovals(current View) {
 		r.closeInstances(row)
 		if row.Scope == scopeCluster {
 			knownUsers.DeleteAll(t, "id", row.User)
+			knownCallers.DeleteAll(t, "id", row.User)
+			providerRoles.DeleteAll(t, "id", row.User)
 		}
 	}
 }

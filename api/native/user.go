@@ -21,6 +21,10 @@ type removeUserInput struct {
 	KeepIssued bool   `query:"keep_issued" doc:"don't revoke API keys that the user issued for other users or for automation"`
 }
 
+type reinstateUserInput struct {
+	User string `path:"user" doc:"username"`
+}
+
 func registerUsers(r *api.Router) {
 	api.AddRoute(r, "GET /users", "list-users",
 		"List users in workspaces you can access (all users for cluster admins), sorted by name", listUsers)
@@ -29,6 +33,8 @@ func registerUsers(r *api.Router) {
 	api.AddRoute(r, "DELETE /users/{user}", "remove-user",
 		"Revoke a user's access and stop all their runs. Files are kept. The X-Berth-Notice header lists what was revoked or stopped",
 		removeUser)
+	api.AddObject(r, "POST /users/{user}/reinstate", "reinstate-user",
+		"Allow a removed user to be added or to sign in again. They get their earlier costs and blocks back", reinstateUser)
 }
 
 func listUsers(_ context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.User], error) {
@@ -48,6 +54,13 @@ func getUser(_ context.Context, v *api.View, in *userInput) (*model.User, error)
 func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{}, error) {
 	_, err := v.Propose(ctx, &state.RemoveUser{User: in.User, KeepIssued: in.KeepIssued})
 	return nil, err
+}
+
+func reinstateUser(ctx context.Context, v *api.View, in *reinstateUserInput) (*model.User, error) {
+	if _, err := v.Propose(ctx, &state.ReinstateUser{User: in.User}); err != nil {
+		return nil, err
+	}
+	return &model.User{Name: in.User, Memberships: []model.Member{}}, nil
 }
 
 // visibleUsers returns the users that the caller can see, sorted by name. Each one only includes the memberships and

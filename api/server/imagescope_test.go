@@ -248,6 +248,7 @@ func TestImagesOfARemovedUser(t *testing.T) {
 	r.mustRequestAs(eve, "POST", "instances", `{"name":"old","template":{"name":"demo"},"start":false,"image":"lab/train:1"}`)
 	r.mustRequestAs(eve, "DELETE", "instances/old", "")
 	r.request("DELETE", "users/eve", "")
+	r.request("POST", "users/eve/reinstate", "")
 	decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"eve"}`), 201)
 
 	for _, image := range []string{"lab/train:1", "lab/train@" + digestOf("e")} {

@@ -258,6 +258,7 @@ func TestRunsStartedByARemovedAdmin(t *testing.T) {
 				r.mustRequestAs(as("adam"), "POST", "instances/eve%2Fnb/restart", "")
 			}
 			r.request("DELETE", "users/adam", "")
+			r.request("POST", "users/adam/reinstate", "")
 			decode[model.Member](t, r.request("POST", "workspaces/default/members", `{"user":"adam"}`), 201)
 			if a := r.requestAs(as("adam"), "GET", "runs/"+first, ""); a.Status != 200 || strings.Contains(string(a.Body), "hunter2") {
 				t.Errorf("the new adam reads the variables: status %d", a.Status)
@@ -296,6 +297,9 @@ func TestUserOutlivesHerWorkspaces(t *testing.T) {
 		decode[model.User](t, r.request("GET", "users/anna", ""), 200)
 		wantProblem(t, r.requestAs(as("adam"), "GET", "users/anna", ""), 404, model.CodeNotFound)
 		r.mustRequestAs(adminPrincipal, "DELETE", "users/anna", "")
+		wantProblem(t, r.request("POST", "workspaces/default/members", newAnna), 409, model.CodeConflict, "was removed")
+		wantProblem(t, r.requestAs(as("adam"), "POST", "users/anna/reinstate", ""), 403, model.CodeDenied)
+		r.mustRequestAs(adminPrincipal, "POST", "users/anna/reinstate", "")
 		r.mustRequestAs(adminPrincipal, "POST", "workspaces/default/members", newAnna)
 	}
 }

@@ -81,8 +81,9 @@ func TestWhoSharesACache(t *testing.T) {
 		run("cleared", anna, "--upload", one)
 		run("bob's one", bob, "--upload", one)
 		host.Berth("admin", "user", "rm", "bob")
+		host.Berth("admin", "user", "reinstate", "bob")
 		time.Sleep(time.Minute)
-		run("another bob's", host.AddMember("bob"), "--upload", one)
+		run("bob's after his return", host.AddMember("bob"), "--upload", one)
 	})
 }
 

@@ -207,6 +207,7 @@ func TestReusedNameGetsNoShare(t *testing.T) {
 
 		wantResponse(t, root.do("admin user rm anna"), "Remove anna from the users of these shares.* faces on host-1")
 		root.Await("share faces on node host-2 lists removed users: anna", "status")
+		root.Berth("admin", "user", "reinstate", "anna")
 		anna := root.AddMember("anna")
 		anna.wantRefusals("run -d train"+withFaces, forOtherUsers)
 		wantNoText(t, anna.do("share ls"), "faces")

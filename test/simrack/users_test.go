@@ -62,6 +62,8 @@ func TestRemovedMemberIsGone(t *testing.T) {
 		if list := root.Berth("admin", "user", "rm", "bob"); !strings.Contains(list, "1 API key") || !strings.Contains(list, "1 notification target") {
 			t.Errorf("the list lacks the key or the webhook: %s", list)
 		}
+		wantRefusal(t, root.User, "user who was removed", "member", "add", "bob", "--key")
+		root.Berth("admin", "user", "reinstate", "bob")
 		newBob := root.AddMember("bob")
 		wantRefusal(t, bob, "revoked", "whoami")
 		wantRefusal(t, newBob, "belongs to former:bob", "logs", "former:bob/active")
@@ -105,6 +107,7 @@ func TestNameReturnsInAnotherWorkspace(t *testing.T) {
 		root.Berth("admin", "cluster", "snapshot", "restore", snapshot, "--yes") // neither frees a name nor takes one back
 		root.Berth("workspace", "create", "vision")
 		wantRefusal(t, root.User, "already exists", "member", "add", "carl", "--key", "-w", "vision")
+		root.Berth("admin", "user", "reinstate", "anna")
 		login := root.Berth("member", "add", "anna", "--key", "-w", "vision")
 		newAnna := root.newUser(apiPort, regexp.MustCompile(`berth_\w+`).FindString(login))
 		submit(newAnna, "own", "--", "sleep", "1")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -25,7 +26,7 @@ func AuditCommand(a *cli.App) *cobra.Command {
 		Use:   "audit",
 		Short: "Show who changed what, and which requests were denied",
 		Long: `Show the latest audit records, oldest first. Every change that a user requests is
-recorded, including denied requests.
+recorded, including denied requests. CHANGES shows the old and the requested value of each setting.
 
 Records form a hash chain. Use --verify to detect modified, missing or inserted records.
 Add --file to also verify the records exported by history.audit_export.`,
@@ -91,6 +92,7 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 			{Title: "ACTION", Cell: func(r *model.AuditRecord) string { return r.Action }},
 			{Title: "TARGET", Cell: func(r *model.AuditRecord) string { return n.Object(r.Target) }},
 			{Title: "RESULT", Cell: auditResult},
+			{Title: "CHANGES", IsVerbatim: true, IsRare: true, Cell: auditChanges},
 			{
 				Title: "WORKSPACE",
 				Wide:  true,
@@ -109,4 +111,27 @@ func auditResult(r *model.AuditRecord) string {
 		return r.Result
 	}
 	return fmt.Sprintf("%s (%d similar requests that day)", r.Result, r.Count)
+}
+
+// auditChanges returns the text of the CHANGES column, such as "role: member -> admin".
+func auditChanges(r *model.AuditRecord) string {
+	texts := output.Map(r.Changes, func(c model.AuditChange) string {
+		field := strings.Replace(c.Field, "_micro_usd", "", 1)
+		format := func(value string) string {
+			micro, err := strconv.ParseInt(value, 10, 64)
+			if err == nil && field != c.Field {
+				return words.ExactMoney(micro)
+			}
+			return value
+		}
+
+		switch {
+		case c.To == "":
+			return field
+		case c.From == "":
+			return field + ": " + format(c.To)
+		}
+		return field + ": " + format(c.From) + " -> " + format(c.To)
+	})
+	return strings.Join(texts, ", ")
 }

@@ -14,8 +14,8 @@ import (
 
 // UserCommand returns the "berth admin user" command group.
 func UserCommand(a *cli.App) *cobra.Command {
-	return a.Group("user", "List and remove users", []string{"users"}, userNames,
-		userListCommand(a), userRemoveCommand(a))
+	return a.Group("user", "List, remove and reinstate users", []string{"users"}, userNames,
+		userListCommand(a), userRemoveCommand(a), userReinstateCommand(a))
 }
 
 var userNames = cli.Users.All().Names(func(u *model.User) string { return u.Name })
@@ -33,7 +33,8 @@ This removes their API keys, SSH keys, sessions, connections, secrets, notificat
 reservations and join tokens. API keys they issued for others are revoked too, because they've
 seen those secrets.
 
-A future user with the same name inherits nothing.`,
+The name isn't given to anyone else, because costs and blocks are kept under it. If the same
+person returns: berth admin user reinstate`,
 		Example: `  berth admin user rm anna
   berth admin user rm olga --keep-issued`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -55,6 +56,27 @@ A future user with the same name inherits nothing.`,
 	c.Flags().BoolVar(&keepIssued, "keep-issued", false,
 		"don't revoke API keys they issued for other users and services")
 	return a.WithYesFlag(c)
+}
+
+func userReinstateCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "reinstate USER",
+		Short: "Let a removed user come back",
+		Long: `Allow a removed user to be added again, or to sign in through your identity provider.
+Do this only for the same person, because they get the name's costs, blocks and uploads back.
+
+Memberships, keys and secrets stay removed. To return their instances, use berth transfer.`,
+		Example: `  berth admin user reinstate anna
+  berth member add anna --key`,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			u, err := cl.Users.Do(c.Context(), args[0], "reinstate")
+			if err != nil {
+				return err
+			}
+			return a.PrintResult(u, u.Name, "%s can be added or sign in again", u.Name)
+		}),
+	}
 }
 
 func userView(n *cli.NameResolver) output.View[model.User] {

@@ -8,6 +8,7 @@ import { Copy } from "../../components/copy";
 import { Empty, Failure } from "../../components/placeholders";
 import { Time } from "../../components/time";
 import { readRecentInstances, useNodes } from "../../data";
+import { exactMoney } from "../../format";
 import { ranksOf } from "../../gangs";
 import { useResource } from "../../live";
 import { findWorkspace } from "../../me";
@@ -109,7 +110,14 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: KnownObjec
             <td class="text">
               <Person user={record.actor} />
             </td>
-            <td class="text">{record.action.replaceAll("_", " ")}</td>
+            <td class="text">
+              {record.action.replaceAll("_", " ")}
+              {record.changes?.map((change, index) => (
+                <div key={index}>
+                  <small>{changeText(change)}</small>
+                </div>
+              ))}
+            </td>
             <td class="text">
               {record.result === "ok" ? (
                 <span class="soft">success</span>
@@ -129,6 +137,16 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: KnownObjec
     </table>
   </div>
 );
+
+/** Describes a changed setting or an option, such as "role: member → admin". */
+function changeText({ field, from, to }: { field: string; from?: string; to?: string }): string {
+  const isMoney = field.includes("_micro_usd");
+  const name = field.replace("_micro_usd", "").replaceAll("_", " ");
+  const format = (value: string) => (isMoney && value !== "none" ? exactMoney(Number(value)) : value);
+
+  if (!to) return name;
+  return from ? `${name}: ${format(from)} → ${format(to)}` : `${name}: ${format(to)}`;
+}
 
 /** The name and link URL of each API key, recent instance and node, keyed by ID. Audit records hold only the ID. */
 type KnownObjects = Map<string, { name: string; to: string }>;
