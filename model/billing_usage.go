@@ -151,6 +151,9 @@ type UsageReport struct {
 	Until *Day       `json:"until,omitempty" doc:"last day, inclusive; omitted if the report runs through the last entry"`
 	Items []UsageRow `json:"items"`
 	Total UsageRow   `json:"total" doc:"sum of all rows; a run is counted once per row it appears in"`
+
+	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace that the report covers; omitted if it covers all that the caller can see"`
+	User      string `json:"user,omitempty" doc:"user whose costs the report covers; omitted if it covers all users"`
 }
 
 // UnusedTime breaks down the time during which a run's GPUs did no work, in milliseconds.

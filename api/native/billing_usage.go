@@ -69,6 +69,8 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	if v.Caller.Run != "" {
 		q.User = v.Caller.User
 	}
+	report.Workspace = q.Workspace
+	report.User = q.User
 
 	// Query once without grouping for the total, and then again for the rows.
 	if total := v.LiveCosts().Usage(q); len(total) > 0 {

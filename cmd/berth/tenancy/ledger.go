@@ -30,7 +30,7 @@ func ledgerExportCommand(a *cli.App) *cobra.Command {
 		Use:   "export",
 		Short: "Export costs with one row per run and day",
 		Long: `Export a consistent view of the cost ledger as JSON Lines, or as CSV with -o csv. There's
-one row per run and UTC day. Amounts are in millionths of a US dollar.
+one row per run and UTC day, for all users. Amounts are in millionths of a US dollar.
 
 Without --workspace, cluster admins get all workspaces and other users get their default one.
 Rows for active runs aren't final and will keep growing.

@@ -17,8 +17,8 @@ import (
 	"berth/model"
 )
 
-const usageHelp = `Show what runs have cost so far, with a forecast for today and this month. Use --by to
-group costs, or --fair to see fair share standings.
+const usageHelp = `Show what each user's runs have cost so far, with a forecast of everyone's costs for today
+and this month. Use --by to group costs differently, or --fair to see fair share standings.
 
 Without --workspace, cluster admins see all workspaces and other users see their default one.
 --since and --until are inclusive UTC days. Hourly totals are available only for runs that are
@@ -71,6 +71,12 @@ func UsageCommand(a *cli.App) *cobra.Command {
 				q.By = append(q.By, strings.ReplaceAll(d, "-", "_"))
 			}
 
+			// A single row would read as the caller's own costs. Output for scripts has only the rows that they ask for.
+			labeled := a.IsForPeople() && !a.NoHeaders
+			if labeled && len(by) == 0 {
+				q.By = []string{"user"}
+			}
+
 			report, err := cl.Usage(c.Context(), q)
 			if err != nil {
 				return err
@@ -79,8 +85,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			wantForecast := days.until == "" && a.IsForPeople() && !a.NoHeaders
-			if !wantForecast {
+			if !labeled || days.until != "" {
 				return nil
 			}
 			return showForecast(c.Context(), a, cl)
@@ -110,6 +115,8 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 	case len(report.By) == 0:
 		rows = []model.UsageRow{report.Total}
 	case !a.NoHeaders:
+		a.PrintLine("%s", usageTitle(n, report))
+
 		// Add the total as a last row, labeled in its first column.
 		rows = append(rows, report.Total)
 		total := &rows[len(rows)-1]
@@ -122,6 +129,30 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 		}
 	}
 	return output.PrintList(a.Printer, output.View[model.UsageRow]{Columns: columns}, rows)
+}
+
+// usageTitle says whose costs a report covers, and for which days.
+func usageTitle(n *cli.NameResolver, report *model.UsageReport) string {
+	users := "all users"
+	if report.User != "" {
+		users = report.User
+	}
+
+	workspaces := "all your workspaces"
+	if report.Workspace != "" {
+		workspaces = "workspace " + n.Workspace(report.Workspace)
+	}
+
+	period := "all time"
+	switch {
+	case report.Since != nil && report.Until != nil:
+		period = fmt.Sprintf("%s through %s (UTC)", report.Since, report.Until)
+	case report.Since != nil:
+		period = fmt.Sprintf("since %s (UTC)", report.Since)
+	case report.Until != nil:
+		period = fmt.Sprintf("through %s (UTC)", report.Until)
+	}
+	return fmt.Sprintf("Costs of %s in %s, %s:", users, workspaces, period)
 }
 
 // showForecast prints the cost so far and the forecast, for today and for this month.
@@ -148,7 +179,7 @@ func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
 // forecastText describes the spending in one period. period names it, such as "Today", and end is a phrase for when it
 // ends, such as "by midnight UTC".
 func forecastText(period, end string, p *model.SpendingPeriod) string {
-	text := fmt.Sprintf("%s: %s spent, %s forecast %s", period, words.Money(p.Spent), words.Money(p.Forecast), end)
+	text := fmt.Sprintf("%s, all users: %s spent, %s forecast %s", period, words.Money(p.Spent), words.Money(p.Forecast), end)
 	switch {
 	case p.Limit == nil:
 		return text

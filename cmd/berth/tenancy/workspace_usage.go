@@ -61,7 +61,7 @@ func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section 
 	return []output.Section{
 		{Label: "Workspace", Text: u.Slug},
 		{Label: "Kill switch", Text: killSwitch},
-		{Label: "Total spent", Text: words.Money(u.Spent)},
+		{Label: "Total spent", Text: words.Money(u.Spent) + " (all users, all time)"},
 		{Label: "Reserved", Text: words.Money(u.Reserved)},
 		{Label: "Runs this month", Text: monthlyRunsText(u)},
 		{Label: "Concurrent runs", Text: concurrencyText(&u.Concurrency)},

@@ -46,11 +46,11 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
         <Comparison outlook={outlook} isDay={period.unit === "day"} /> {idle}
       </>
     );
-    return { title: `${name}: on track for about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
+    return { title: `${name}, all users: on track for about ${roughMoney(outlook.forecast_micro_usd)}`, sentence };
   }
 
   const amount = cost ? money(cost) : "no spend";
-  const title = ongoing ? `${name}: ${amount} so far` : `${name}: ${amount}`;
+  const title = ongoing ? `${name}, all users: ${amount} so far` : `${name}, all users: ${amount}`;
 
   if (idle) return { title, sentence: idle };
   if (cost) return { title, sentence: "No spend on idle GPUs." };

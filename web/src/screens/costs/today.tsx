@@ -26,7 +26,7 @@ export function CostToday() {
   return (
     <a class="tally fades" href={href("costs?period=day")}>
       <span class="sum">
-        <strong>{total()}</strong> <span class="soft">today</span>
+        <strong>{total()}</strong> <span class="soft">today, all users</span>
       </span>
       <BudgetBar
         spent={day?.spent_micro_usd ?? 0}
