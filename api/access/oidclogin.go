@@ -107,13 +107,14 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 
 	claims, err := g.config.LoginProvider.FinishLogin(r.Context(), flow.LoginFlow, query.Get("code"))
 	if err != nil {
-		return flow, s, err
+		return flow, s, g.rejectToken(r.Context(), err)
 	}
 
 	// The ID token often expires within minutes, but that only limits how long the token itself is accepted. Give the
 	// session the normal lifetime, and use its times in place of the token's.
 	s = s.limitTime(g.api.Now())
 	claims.IssuedAt = s.IssuedAt
+	claims.RoleAt = s.IssuedAt
 	claims.ExpiresAt = s.ExpiresAt
 	s.Principal, err = g.callerOfClaims(r.Context(), claims)
 	return flow, s, err

@@ -60,7 +60,9 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 		return keyValid && !caller.hasLostRun(v) && login.checkEnded(v, caller) == nil && isAllowed(v, caller)
 	}
 
-	topics := []state.Topic{state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts}
+	topics := []state.Topic{
+		state.TopicMembers, state.TopicKeys, state.TopicRemovals, state.TopicSignOuts, state.TopicProviderRoles,
+	}
 	topics = append(topics, extraTopics...)
 	if caller.Run != "" {
 		topics = append(topics, state.TopicRuns, state.TopicInstances)

@@ -99,10 +99,13 @@ func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	return caller, s.checkEnded(g.api.Cluster.View(), caller)
 }
 
-// checkEnded returns an error if the session ended early because its user signed out or was removed.
+// checkEnded returns an error if the session ended early because its user signed out, was demoted or was removed.
 func (s session) checkEnded(v state.View, caller Principal) error {
 	if v.HasSignedOut(caller.User, s.ID) {
 		return model.Errorf(model.CodeUnauthorized, "you've signed out").Advise("Sign in again")
+	}
+	if err := s.checkDemotion(v); err != nil {
+		return err
 	}
 	return s.checkRemoval(v)
 }

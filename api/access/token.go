@@ -3,12 +3,10 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
-	"github.com/google/uuid"
-
 	"berth/model"
-	"berth/state"
 )
 
 // TokenVerifier verifies tokens issued by an identity provider.
@@ -25,19 +23,49 @@ type TokenClaims struct {
 	// Workspace, if set, is the ID or slug of the only workspace that the user can see. Otherwise they see all of
 	// their workspaces.
 	Workspace string
-	// Role is the user's role in Workspace. If it's empty, the user keeps their stored role.
-	Role      model.Role
+	// Role is the user's role in Workspace, or empty if the provider gives none.
+	Role model.Role
+	// DecidesRole is true if berth is configured to take roles from the provider. Admin being false and Role being
+	// empty then mean that the user doesn't have those rights, unless RoleError is set.
+	DecidesRole bool
+	// RoleError says why the user's role is unknown. It's nil if the provider has answered, even with no role.
+	RoleError error
+	// RoleAt is when the provider stated the role, or zero if that's unknown.
+	RoleAt time.Time
+
 	ExpiresAt time.Time
 	// IssuedAt is zero if it's unknown. In that case, the token is rejected if the user has ever been removed, because
 	// it might predate the removal.
 	IssuedAt time.Time
 }
 
+// NoWorkspaceError rejects a genuine token that lacks the workspace claim. That's what a provider issues once the user
+// has lost every role, so Claims is still needed to demote the user.
+type NoWorkspaceError struct {
+	Claims TokenClaims
+	Err    error
+}
+
+func (e *NoWorkspaceError) Error() string { return e.Err.Error() }
+func (e *NoWorkspaceError) Unwrap() error { return e.Err }
+
+// rejectToken returns the error for a token or sign-in that failed with cause, after demoting its user if need be.
+func (g *Gate) rejectToken(ctx context.Context, cause error) error {
+	rejected, ok := errors.AsType[*NoWorkspaceError](cause)
+	if !ok {
+		return cause
+	}
+	if err := g.demoteEverywhere(ctx, rejected.Claims); err != nil {
+		return err
+	}
+	return rejected.Err
+}
+
 // authenticateToken returns a token's caller, and the session that a browser can get in exchange for the token.
 func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, session, error) {
 	claims, err := g.config.TokenVerifier.Verify(ctx, token)
 	if err != nil {
-		return Principal{}, session{}, err
+		return Principal{}, session{}, g.rejectToken(ctx, err)
 	}
 	caller, err := g.callerOfClaims(ctx, claims)
 	return caller, session{Principal: caller, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
@@ -55,9 +83,22 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		caller.Role = model.RoleClusterAdmin
 	}
 
+	s := session{Principal: caller, IssuedAt: claims.IssuedAt}
+	if err := s.checkRemoval(g.api.Cluster.View()); err != nil {
+		return Principal{}, err
+	}
+	if err := g.api.Cluster.View().CheckUserName(claims.User); err != nil {
+		return Principal{}, &model.Error{Code: model.CodeDenied, Text: model.ErrorOf(err).Text}
+	}
+
+	if err := g.syncClusterRole(ctx, claims); err != nil {
+		return Principal{}, err
+	}
 	if claims.Admin || claims.Workspace == "" {
-		s := session{Principal: caller, IssuedAt: claims.IssuedAt}
-		return caller, s.checkRemoval(g.api.Cluster.View())
+		if err := s.checkDemotion(g.api.Cluster.View()); err != nil {
+			return Principal{}, err
+		}
+		return caller, nil
 	}
 
 	// The token is restricted to one workspace, which it names by ID or slug. Any user could have claimed a slug first,
@@ -78,33 +119,13 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 	}
 	caller.Workspace = w.ID
 
-	s := session{Principal: caller, IssuedAt: claims.IssuedAt}
+	s.Principal = caller
 	if err := s.checkRemoval(view); err != nil {
 		return Principal{}, err
 	}
 
-	// Store the claimed role, unless the user already has it as a confirmed role. A role is confirmed if it came from a
-	// cluster admin or the identity provider, as opposed to a workspace admin.
-	member := view.Member(w.ID, claims.User)
-	hasRole := member != nil && member.Role == claims.Role && member.IsConfirmed
-	if claims.Role == "" || hasRole {
-		return caller, nil
+	if err := g.syncWorkspaceRole(ctx, view, claims, w.ID); err != nil {
+		return Principal{}, err
 	}
-
-	setMember := &state.SetMember{
-		Workspace: w.ID,
-		User:      claims.User,
-		Role:      claims.Role,
-		New:       member == nil || member.Role == "",
-	}
-	by := state.Caller{
-		RequestID: uuid.Must(uuid.NewV7()).String(),
-		Principal: "identity provider",
-		Role:      model.RoleClusterAdmin,
-	}
-	_, err := g.api.Cluster.Propose(ctx, setMember, by)
-	if model.CodeOf(err) == model.CodeExists {
-		return caller, nil // another request added the member first
-	}
-	return caller, err
+	return caller, nil
 }

@@ -113,5 +113,18 @@ func (l *Login) FinishLogin(ctx context.Context, f access.LoginFlow, code string
 	if token.Nonce != f.Nonce {
 		return access.TokenClaims{}, tokenError("nonce doesn't match this sign-in")
 	}
-	return l.verifier.identityOf(token)
+
+	claims, err := claimsOf(token)
+	if err != nil {
+		return access.TokenClaims{}, err
+	}
+
+	var info userInfo
+	if l.verifier.needsUserInfo(claims) {
+		info = l.verifier.readUserInfo(ctx, token.Subject, tokens.AccessToken)
+	}
+	if info.err != nil {
+		return access.TokenClaims{}, info.err
+	}
+	return l.verifier.identityOf(token, claims, info)
 }

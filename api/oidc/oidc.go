@@ -5,6 +5,7 @@ package oidc
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"net/http"
 	"slices"
@@ -58,6 +59,8 @@ type Verifier struct {
 	// discovery guards provider. It stays locked while the provider's configuration is being fetched.
 	discovery sync.Mutex
 	provider  *oidc.Provider // the issuer's configuration, or nil if it hasn't been fetched yet
+
+	userInfo userInfoCache
 }
 
 // fetchTimeout limits requests to the issuer. It's short because a client's request is waiting.
@@ -82,7 +85,12 @@ func New(c Config) (*Verifier, error) {
 	}
 
 	c.UserClaim = cmp.Or(c.UserClaim, "sub")
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+
 	v := &Verifier{config: c, http: &http.Client{Timeout: fetchTimeout}}
+	v.userInfo.answers = map[[sha256.Size]byte]userInfo{}
 	if c.JWKSFile != "" {
 		keys := &fileKeys{path: c.JWKSFile}
 		if _, err := keys.current(); err != nil {
@@ -142,7 +150,26 @@ func (v *Verifier) Verify(ctx context.Context, token string) (access.TokenClaims
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
-	return v.identityOf(t)
+
+	claims, err := claimsOf(t)
+	if err != nil {
+		return access.TokenClaims{}, err
+	}
+
+	// With a JWKS file, berth doesn't contact the issuer for tokens.
+	var info userInfo
+	if v.keys == nil && v.needsUserInfo(claims) {
+		info = v.cachedUserInfo(ctx, t.Subject, token)
+	}
+
+	// The userinfo endpoint accepts only some tokens: not ID tokens, and at Entra none that are issued for berth. So
+	// its failure doesn't make the token invalid. It only leaves a missing role unknown.
+	if info.err != nil {
+		info.err = model.Errorf(model.CodeOf(info.err), "can't confirm your role, because the token has no claim %s: %s",
+			v.config.RoleClaim, model.ErrorOf(info.err).Message).
+			Advise("Use a token that has the claim, or sign in to the web UI")
+	}
+	return v.identityOf(t, claims, info)
 }
 
 // verify checks a token's signature, validity period, issuer and audience.
@@ -174,44 +201,67 @@ func tokenError(format string, args ...any) error {
 	return model.Errorf(model.CodeUnauthorized, "invalid token: "+format, args...)
 }
 
-// identityOf reads the user and the user's rights from a verified token.
-func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
+func claimsOf(t *oidc.IDToken) (map[string]any, error) {
 	var claims map[string]any
 	if err := t.Claims(&claims); err != nil {
-		return access.TokenClaims{}, tokenError("can't parse claims: %v", err)
+		return nil, tokenError("can't parse claims: %v", err)
+	}
+	return claims, nil
+}
+
+// identityOf reads the user and the user's rights from a verified token with the given claims, and from the provider's
+// userinfo. info is the zero value if the provider wasn't asked.
+func (v *Verifier) identityOf(t *oidc.IDToken, claims map[string]any, info userInfo) (access.TokenClaims, error) {
+	identity := access.TokenClaims{ExpiresAt: t.Expiry, IssuedAt: t.IssuedAt, RoleAt: t.IssuedAt}
+	identity.DecidesRole = v.config.RoleClaim != ""
+	roleInToken := claims[v.config.RoleClaim] != nil
+	v.addUserInfo(claims, info.claims)
+
+	if identity.DecidesRole && !roleInToken {
+		identity.RoleError = v.checkOverage(claims)
+		if identity.RoleError == nil {
+			identity.RoleError = info.err
+		}
+		if info.claims != nil {
+			identity.RoleAt = info.at
+		}
 	}
 
 	user, err := v.userOf(claims)
 	if err != nil {
 		return access.TokenClaims{}, err
 	}
+	identity.User = user
 
-	identity := access.TokenClaims{User: user, ExpiresAt: t.Expiry, IssuedAt: t.IssuedAt}
-	roles := claimStrings(claims[v.config.RoleClaim])
-	if v.config.AdminRole != "" && slices.Contains(roles, v.config.AdminRole) {
-		identity.Admin = true
+	identity.Admin = v.isAdmin(claims)
+	if identity.Admin || v.config.WorkspaceClaim == "" {
 		return identity, nil
 	}
-	if v.config.WorkspaceClaim == "" {
-		return identity, nil
-	}
-
-	// Reject a token that lacks the claim, because such a token would grant access to all of the user's workspaces.
-	workspaces := claimStrings(claims[v.config.WorkspaceClaim])
-	if len(workspaces) != 1 || workspaces[0] == "" {
-		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)",
-			v.config.WorkspaceClaim)
-	}
-	identity.Workspace = workspaces[0]
 
 	// Use the highest role that the token lists.
+	roles := claimStrings(claims[v.config.RoleClaim])
 	for _, role := range []model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember} {
 		if slices.Contains(roles, string(role)) {
 			identity.Role = role
 			break
 		}
 	}
+
+	// Reject a token that lacks the claim, because such a token would grant access to all of the user's workspaces.
+	workspaces := claimStrings(claims[v.config.WorkspaceClaim])
+	if len(workspaces) != 1 || workspaces[0] == "" {
+		return access.TokenClaims{}, &access.NoWorkspaceError{
+			Claims: identity,
+			Err:    tokenError("missing workspace claim %s (auth.workspace_claim)", v.config.WorkspaceClaim),
+		}
+	}
+	identity.Workspace = workspaces[0]
 	return identity, nil
+}
+
+// isAdmin reports whether claims make their user a cluster admin.
+func (v *Verifier) isAdmin(claims map[string]any) bool {
+	return v.config.AdminRole != "" && slices.Contains(claimStrings(claims[v.config.RoleClaim]), v.config.AdminRole)
 }
 
 // userPrefix keeps the provider's usernames from colliding with the cluster's other principals: Unix accounts such as

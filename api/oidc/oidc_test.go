@@ -104,7 +104,7 @@ func TestClaims(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	member := &access.TokenClaims{User: "ann@lab", Workspace: "lab", ExpiresAt: expiry}
+	member := &access.TokenClaims{User: "ann@lab", Workspace: "lab", DecidesRole: true, ExpiresAt: expiry}
 	for _, c := range []struct {
 		claim string
 		value any
@@ -114,8 +114,8 @@ func TestClaims(t *testing.T) {
 		{"email_verified", nil, nil}, {"email_verified", "true", nil}, {"email_verified", 1, nil}, {"email", "root", nil}, {"email", "@lab", nil},
 		{"email", "", nil}, {"email", []string{"ann", "bob"}, nil}, {"team", "", nil}, {"team", []string{"lab", "other"}, nil},
 		{"iss", "https://other.example", nil}, {"aud", "other", nil}, {"exp", expiry.Unix() - 2, nil},
-		{"roles", "", member}, {"roles", "root", &access.TokenClaims{User: "ann@lab", Admin: true, ExpiresAt: expiry}},
-		{"roles", []string{"member", "owner"}, &access.TokenClaims{User: "ann@lab", Workspace: "lab", Role: model.RoleOwner, ExpiresAt: expiry}},
+		{"roles", "", member}, {"roles", "root", &access.TokenClaims{User: "ann@lab", Admin: true, DecidesRole: true, ExpiresAt: expiry}},
+		{"roles", []string{"member", "owner"}, &access.TokenClaims{User: "ann@lab", Workspace: "lab", Role: model.RoleOwner, DecidesRole: true, ExpiresAt: expiry}},
 	} {
 		claims := map[string]any{"iss": issuer.URL, "aud": "berth", "exp": expiry.Unix(), "email": "ann@lab", "email_verified": true, "team": "lab"}
 		claims[c.claim] = c.value

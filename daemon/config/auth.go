@@ -22,7 +22,7 @@ type Auth struct {
 
 	UserClaim      string `toml:"user_claim" help:"claim to use as the username; the value is prefixed with oidc: unless the claim is email, which requires a verified address"`
 	WorkspaceClaim string `toml:"workspace_claim" help:"claim with the ID or slug of the one workspace a token can use (default: all of the user's workspaces)"`
-	RoleClaim      string `toml:"role_claim" help:"claim with the user's workspace role (owner, admin or member); overrides the role set in berth"`
+	RoleClaim      string `toml:"role_claim" help:"claim with the user's workspace role (owner, admin or member); overrides the role set in berth, and a missing role demotes an admin or owner"`
 	AdminRole      string `toml:"admin_role" help:"role_claim value that grants cluster admin rights (default: none)"`
 	KeyDays        int64  `toml:"key_days" help:"how many days an OIDC user's API keys, SSH keys and join tokens can stay valid after the user's token or session expires, even if the provider blocks the user"`
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -39,6 +40,9 @@ func (p *provider) addLogin(t *testing.T, mux *http.ServeMux) {
 			return
 		}
 		claims := tokenClaims{"aud": flow.Get("client_id"), "sub": "anna", "nonce": flow.Get("nonce") + p.nonceSuffix}
+		if more := p.idClaims.Load(); more != nil {
+			maps.Copy(claims, *more)
+		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(map[string]string{"access_token": "x", "token_type": "Bearer", "id_token": token(t, p.URL, jose.ES256, p.key, claims)})
 	})

@@ -33,6 +33,11 @@ type provider struct {
 	down atomic.Bool
 
 	nonceSuffix string // makes the tokens of addLogin invalid
+
+	// idClaims and userInfo hold further claims of the ID token, and the answer of the userinfo endpoint. While userInfo
+	// is nil, the endpoint fails.
+	idClaims, userInfo atomic.Pointer[tokenClaims]
+	hasUserInfo        bool
 }
 
 func newProvider(t *testing.T) *provider {
@@ -44,7 +49,21 @@ func newProvider(t *testing.T) *provider {
 			http.Error(w, "out to lunch", http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q,"authorization_endpoint":%q,"token_endpoint":%q}`, p.URL, p.URL+"/keys", p.URL+"/authorize", p.URL+"/token")
+		config := map[string]string{
+			"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token",
+		}
+		if p.hasUserInfo {
+			config["userinfo_endpoint"] = p.URL + "/userinfo"
+		}
+		_ = json.NewEncoder(w).Encode(config)
+	})
+	mux.HandleFunc("/userinfo", func(w http.ResponseWriter, r *http.Request) {
+		info := p.userInfo.Load()
+		if info == nil || r.Header.Get("Authorization") == "" {
+			http.Error(w, "out to lunch", http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(info)
 	})
 	p.addLogin(t, mux)
 	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(keySet(t, p.key)) })
@@ -183,7 +202,7 @@ func TestTokenDecidesMembership(t *testing.T) {
 		if status := as("anna", role); status != 200 {
 			t.Errorf("as %s: %d", role, status)
 		}
-		_, text := ask(of("anna", "research", ""), "workspaces/research/members")
+		_, text := ask(of("carl", "research", "member"), "workspaces/research/members")
 		if !strings.Contains(text, `"user":"oidc:anna","role":"`+role+`"`) {
 			t.Errorf("a token that says %s leaves %s", role, text)
 		}

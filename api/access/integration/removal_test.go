@@ -44,7 +44,11 @@ func TestRemovalEndsSignIns(t *testing.T) {
 				t.Errorf("%s: the stream doesn't end with the removal", removal)
 			}
 			wantProblem(t, program.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "was removed")
-			claims.IssuedAt = r.At.Add(time.Second) // the provider has a new person with this name
+			claims.IssuedAt = r.At.Add(time.Second)
+			if claims.Admin { // after a removal from the cluster, a new token may be a new person's
+				wantProblem(t, program.send("GET", api.BasePath+"/me", ""), 403, model.CodeDenied, "user who was removed")
+				decode[model.User](t, r.request("POST", "users/ann/reinstate", ""), 200)
+			}
 			decode[model.Identity](t, program.send("GET", api.BasePath+"/me", ""), 200)
 			wantProblem(t, webApp.send("GET", api.BasePath+"/me", ""), 401, model.CodeUnauthorized, "was removed")
 		})
