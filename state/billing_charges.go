@@ -144,6 +144,7 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 	shown := *run
 	shown.ChargedMS, _ = v.estimateLifetime(m, now)
 	shown.Cost = m.Spent() + m.Cost(m.ChargedMS, shown.ChargedMS)
+	shown.EarlierRates = m.EarlierRates
 	shown.Unused = m.UnusedTime()
 	shown.BrokenReason = m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {

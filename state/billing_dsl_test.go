@@ -32,6 +32,12 @@ func (w *world) buildMoney(l *line) Command {
 	case "charge": // RUN startup=RUN:5m pulled=MIB lived=5m
 		return &ChargeRuns{Runs: []model.RunLifetime{{Run: l.word(0), LivedMS: millis(l.t, l.get("lived", "")),
 			Unused: unusedOf(l, l.word(0)), PulledMiB: l.number("pulled", 0)}}}
+	case "price-runs": // [RUN:LIFETIME/AGE …] gives what the leader knows from heartbeats
+		c := &PriceRuns{}
+		for _, run := range w.store.View().UnpricedRuns() {
+			c.Runs = append(c.Runs, runToPrice(l, run.ID))
+		}
+		return c
 	case "expire":
 		c := &ExpireLeases{Term: uint64(l.number("term", 0))}
 		for _, word := range l.words[1:] {
@@ -87,6 +93,18 @@ func (w *world) buildMoney(l *line) Command {
 		return &FoldHistory{Before: w.clock.Add(-l.duration("older")).UnixMicro(), Runs: l.words[1:], Audits: uint64(l.number("audits", 0))}
 	}
 	return nil
+}
+
+// runToPrice parses RUN:LIFETIME/AGE, which is a heartbeat's entry for a run and the heartbeat's age.
+func runToPrice(l *line, run string) RunToPrice {
+	for _, word := range l.words[1:] {
+		if times, ok := strings.CutPrefix(word, run+":"); ok {
+			lived, age, _ := strings.Cut(times, "/")
+			reported := &model.RunLifetime{Run: run, LivedMS: millis(l.t, lived)}
+			return RunToPrice{Run: run, Reported: reported, ReportAgeMS: millis(l.t, age)}
+		}
+	}
+	return RunToPrice{Run: run}
 }
 
 func timeOf(t testing.TB, text string) time.Time {
@@ -373,6 +391,7 @@ func (w *world) addStamps(cmd Command, l *line) {
 		if s == nil || s.Node == "" || l.has("unstamped") {
 			continue
 		}
+		s.RecordsPriced = !l.has("unrecorded")
 		if stamp, ok := w.boots[s.Node]; ok {
 			s.Stamp = &stamp
 		}

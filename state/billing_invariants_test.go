@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"berth/model"
 	"berth/state/billing"
@@ -53,7 +54,7 @@ func moneyBalances(_, v View, _ Command) error {
 		a.reservedTime(m)
 	}
 	for r := range v.AllRuns() {
-		if r.Phase.IsTerminal() && (a.rows[r.ID]+a.steps[r.ID] != r.Cost || a.rows[r.ID] != model.Cost(r.Rate, r.ChargedMS)) {
+		if r.Phase.IsTerminal() && (a.rows[r.ID]+a.steps[r.ID] != r.Cost || a.rows[r.ID] != costOfTime(r, r.ChargedMS)) {
 			return fmt.Errorf("I5: run %s has cost %d for %d ms at %d an hour, its ledger rows come to %d, and %d for steps",
 				r.ID, r.Cost, r.ChargedMS, r.Rate, a.rows[r.ID], a.steps[r.ID])
 		}
@@ -64,13 +65,24 @@ func moneyBalances(_, v View, _ Command) error {
 	return a.compare()
 }
 
+// costOfTime returns what the first ms of a run cost, each at the rate of its time.
+func costOfTime(r *model.Run, ms int64) (cost int64) {
+	from := int64(0)
+	for _, p := range append(slices.Clone(r.EarlierRates), model.RatePeriod{Rate: r.Rate, EndMS: ms}) {
+		to := min(p.EndMS, ms)
+		cost += model.Cost(p.Rate, to) - model.Cost(p.Rate, from)
+		from = to
+	}
+	return cost
+}
+
 func (a *moneyAudit) meter(m *billing.Meter) error {
 	if err := meterHolds(a.view, m); err != nil {
 		return err
 	}
 	if m.OpenEntry != (billing.OpenEntry{}) {
 		e := m.LedgerEntry()
-		if billing.Ledger.Get(a.view.txn, "id", m.Run, uint64(m.OpenEntry.Day), m.OpenEntry.Generation, "") != nil {
+		if billing.Ledger.Get(a.view.txn, "id", m.Run, uint64(m.OpenEntry.Day), m.OpenEntry.Generation, "", uint64(e.Rate)) != nil {
 			return fmt.Errorf("I10: run %s has opened %s again, generation %d", m.Run, m.OpenEntry.Day, m.OpenEntry.Generation)
 		}
 		a.rows[m.Run] += e.Amount
@@ -81,7 +93,7 @@ func (a *moneyAudit) meter(m *billing.Meter) error {
 	if a.unused[m.Run] != withoutStartup(m.UnusedTime()) {
 		return fmt.Errorf("I5: run %s holds its GPUs in vain for %+v, its ledger rows say %+v", m.Run, m.UnusedTime(), a.unused[m.Run])
 	}
-	if got := m.Cost(0, m.ChargedMS); a.rows[m.Run] != got {
+	if got := costOfTime(a.view.Run(m.Run), m.ChargedMS); a.rows[m.Run] != got {
 		return fmt.Errorf("I5: the ledger rows of run %s come to %d, %d ms at %d an hour cost %d", m.Run, a.rows[m.Run], m.ChargedMS, m.Rate, got)
 	}
 	a.reservedTime(m)
@@ -321,7 +333,8 @@ func budgetsHold(before, after View, cmd Command) error {
 }
 
 // leasesForward requires that the end of a lease moves only by a new grant, and only to a later
-// time of the same boot. The exception is an extension that is taken back, which the node must confirm.
+// time of the same boot. The exceptions are an extension that is taken back and a first price, which the node
+// must confirm.
 func leasesForward(before, after View, cmd Command) error {
 	for m := range billing.Meters.All(after.txn) {
 		old := billing.Meters.Get(before.txn, m.Run)
@@ -329,7 +342,7 @@ func leasesForward(before, after View, cmd Command) error {
 			continue
 		}
 		was, is := old.Lease.End, m.Lease.End
-		shortened := old.ExtendedMS > 0 && m.Lease.IsShortened && !m.DeadlineConfirmed
+		shortened := (old.ExtendedMS > 0 || old.IsRepriced) && m.Lease.IsShortened && !m.DeadlineConfirmed
 		if is.BootID == was.BootID && is.BoottimeMS < was.BoottimeMS && !shortened || is != was && m.Lease.GrantNumber <= old.Lease.GrantNumber {
 			return fmt.Errorf("I2: %T moved the end of run %s's lease from %+v to %+v, grants %d and %d",
 				cmd, m.Run, was, is, old.Lease.GrantNumber, m.Lease.GrantNumber)

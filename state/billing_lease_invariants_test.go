@@ -99,7 +99,8 @@ func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 	case m.DenialCode != "" && (m.GrantedMS > max(old.GrantedMS, m.ChargedMS) ||
 		m.ChargedMS > 0 && m.Unused.BrokenMS == 0 && old.Lease.End.BootID == m.Lease.End.BootID && !m.Lease.IsShortened):
 		return fmt.Errorf("lease: run %s was denied more time (%s) and given it: %+v, %+v", m.Run, m.DenialCode, old.Lease, m.Lease)
-	case m.Lease.GrantedMS > max(max(m.GrantedMS, m.ExtendedMS)-m.ChargedMS+leaseSlackOf(m), old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
+	case m.Lease.GrantedMS > max(max(m.GrantedMS, m.ExtendedMS)-m.ChargedMS+leaseSlackOf(m), noticeOf(old),
+		old.Lease.End.BoottimeMS-m.Lease.End.BoottimeMS+m.Lease.GrantedMS):
 		return fmt.Errorf("lease: grant %d of run %s is of %d ms, %d are reserved", m.Lease.GrantNumber, m.Run, m.Lease.GrantedMS, m.GrantedMS-m.ChargedMS)
 	case renews && m.GrantedMS > max(old.GrantedMS, max(reportedLived(c, m.Run)+m.Unused.StartupMS-m.AgeAtAdoptionMS, m.ChargedMS)+maxGrantMS(m)):
 		return fmt.Errorf("lease: grant %d of run %s goes to %d ms after %d, one is of %d at most",
@@ -114,6 +115,15 @@ func grantHolds(after View, cmd Command, old, m *billing.Meter) error {
 		return fmt.Errorf("lease: grant %d of run %s ends at %+v, the stamp was %+v", m.Lease.GrantNumber, m.Run, m.Lease, c.Stamp)
 	}
 	return nil
+}
+
+// noticeOf returns how long the next lease of a run may last without being paid for: the time to stop, if the run has
+// just gotten a price.
+func noticeOf(m *billing.Meter) int64 {
+	if !m.IsRepriced {
+		return 0
+	}
+	return max(60_000, 2*m.GraceMS)
 }
 
 // reportedLived returns the lifetime of a run in a heartbeat.

@@ -30,6 +30,28 @@ func (m *modelRun) changePrice(t *rapid.T) {
 		cmd = &RemovePrice{Resource: what.Resource, GPUType: what.GPUType, Node: what.Node}
 	}
 	m.do(t, cmd, m.caller(t, model.RoleClusterAdmin))
+	m.priceRuns(t)
+}
+
+// priceRuns applies first prices to the active runs, as the leader does.
+func (m *modelRun) priceRuns(t *rapid.T) {
+	c := &PriceRuns{}
+	for _, run := range m.view().UnpricedRuns() {
+		r := RunToPrice{Run: run.ID}
+		if coin.Draw(t, "heard") {
+			r.Reported = &model.RunLifetime{Run: run.ID, LivedMS: m.drawLived(t, run.ID), Unused: m.drawUnused(t, run.ID)}
+			r.ReportAgeMS = one(t, []int64{0, 1500, 3600_000, -1}, "age")
+		}
+		c.Runs = append(c.Runs, r)
+	}
+	if rarely(t, "any run") {
+		c.Runs = append(c.Runs, RunToPrice{Run: oneOf(t, m.runIDs())})
+	}
+
+	m.do(t, c, m.caller(t, model.RoleSystem))
+	if len(c.Runs) > 0 && coin.Draw(t, "renew") {
+		m.beat(t)
+	}
 }
 
 // changeLimits changes one or more limits of a workspace.

@@ -7,7 +7,8 @@ import (
 	"berth/state/billing"
 )
 
-// SetPrice is the command that sets the hourly price of a resource. Runs that are already on a node keep their rate.
+// SetPrice is the command that sets the hourly price of a resource. Runs that are already on a node keep their rate,
+// unless the resource was free (see PriceRuns).
 type SetPrice model.Price
 
 func (c *SetPrice) apply(t *entryTx) error {

@@ -15,7 +15,7 @@ import (
 // rate is a price in micro-USD per hour. A shortfall is a forecast that a budget will run out before the run ends.
 
 // PriceOf returns what an active run costs, and how long the budgets will pay for it. The result has a note if a price
-// or a budget has no effect on the run, for example because the run started before the price was set. PriceOf returns
+// or a budget has no effect on the run, for example because its GPUs have no price. PriceOf returns
 // nil if the run isn't active, or if the run is free and needs no note.
 func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	if !run.Phase.IsActive() {

@@ -11,14 +11,10 @@ func TestNotesOnPrices(t *testing.T) {
 	tx := scratch(t)()
 	billing.Prices.Put(tx, &model.Price{Resource: "cpu", Amount: 10})
 	run := *tx.view().Run("r1")
-	note := func(rate int64) string {
-		run.Rate = rate
-		return tx.view().Costs(tx.at).limitGap(&run)
-	}
-	expectEqual(t, "free run", note(0), "started before pricing was set up; not billed until restarted")
-	expectEqual(t, "present price", note(10), "")
-	billing.Prices.Put(tx, &model.Price{Resource: "gpu", GPUType: "*", Amount: 1})
-	expectEqual(t, "free GPUs", note(10), "started before the GPU price was set; GPUs aren't billed until the next restart")
+	note := func() string { return tx.view().Costs(tx.at).limitGap(&run) }
+	expectEqual(t, "the leader is about to apply the price", note(), "")
+	changeRow(tx, clusters, "cluster", func(c *model.Cluster) { c.Version = 1 })
+	expectEqual(t, "during an upgrade", note(), "started before a price was set; that price applies once all nodes are upgraded")
 
 	changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.Limits.DailyBudget = new(int64(5)) })
 	for seconds, isBudgetFirst := range map[int64]bool{0: true, 60: false, 24 * 3600: true} {

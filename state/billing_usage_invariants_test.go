@@ -108,8 +108,10 @@ func ledgerForward(before, after View, cmd Command) error {
 		case resets && is == (billing.OpenEntry{}) && was.Day > model.DayOf(after.At()): // the reset clock has closed the entry
 		case is.Day < was.Day:
 			return fmt.Errorf("I10: run %s goes on on %s after %s", m.Run, is.Day, was.Day)
-		case is.Day == was.Day && is.Generation == was.Generation && (is.Amount < was.Amount || is.MS < was.MS):
+		case is.Day == was.Day && is.Generation == was.Generation && is.Period == was.Period && (is.Amount < was.Amount || is.MS < was.MS):
 			return fmt.Errorf("I5: the row of run %s fell from %+v to %+v", m.Run, was, is)
+		case is != (billing.OpenEntry{}) && is.Period < was.Period:
+			return fmt.Errorf("I5: run %s went back to an earlier rate: %+v after %+v", m.Run, is, was)
 		case is.Generation != 0 && is.Generation < was.Generation:
 			return fmt.Errorf("I5: run %s goes on in generation %d after %d", m.Run, is.Generation, was.Generation)
 		}

@@ -27,7 +27,7 @@ var unannounced = map[string]string{
 	"member":      "added blocked changed unblocked", "project": "created deleted updated", "secret": "removed set",
 	"node": "adopted drained draining fenced hardware_accepted identified reaped reaping removed role_ordered uncordoned undrained updated",
 	"run": "assigned cost_refused pending program_error pulling renewed restarts_exhausted pressure_ended " +
-		"restarted settled starting stopping",
+		"priced restarted settled starting stopping",
 	"template": "deleted installed kept updated", "volume": "move_failed moved move_started attached backup_failed created detached purge_waits purged purging retained",
 	"workspace": "archived created deleted updated", "reservation": "ended",
 }

@@ -45,7 +45,7 @@ var readersOf = func() map[string]eventReaders {
 		{readByMembers, "reservation", "changed created deleted ended incomplete moved started withdrawn"},
 		{readByMembers, "run", "assigned ends_soon failed gpu_faulty lost pending program_error pulling renewed"},
 		{readByMembers, "run", "restarted restarts_exhausted running settled starting stop_requested stopped stopping"},
-		{readByMembers, "run", "idle pressure pressure_ended started_over succeeded volume_replaced waiting"},
+		{readByMembers, "run", "idle pressure pressure_ended priced started_over succeeded volume_replaced waiting"},
 		{readByMembers, "secret", "removed set"},
 		{readByMembers, "volume", "move_failed moved move_started attached backup_failed created detached lost"},
 		{readByMembers, "volume", "purge_soon purge_waits purged purging retained returned transferred"},

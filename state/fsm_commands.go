@@ -105,6 +105,7 @@ var commandKinds = map[Type]commandKind{
 	72: forAdmins(&SetImageNames{}),
 	80: forAdmins(&SetPrice{}),
 	81: forAdmins(&RemovePrice{}),
+	82: forSystem(&PriceRuns{}),
 	90: forAdmins(&CreateToken{}),
 	91: forAdmins(&RevokeToken{}),
 	92: forAll(&CreateKey{}),

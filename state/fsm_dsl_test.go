@@ -179,7 +179,7 @@ func (l *line) caller() Caller {
 		c.Role = model.RoleSystem
 	}
 	if slices.Contains([]string{"init", "place", "raise-version", "tick", "install", "renew",
-		"charge", "expire", "unreachable", "reachable", "fold", "admit", "identify", "load"}, l.words[0]) {
+		"charge", "price-runs", "expire", "unreachable", "reachable", "fold", "admit", "identify", "load"}, l.words[0]) {
 		if c.Principal == "root" {
 			c.Principal, c.Role = "system", model.RoleSystem
 		}

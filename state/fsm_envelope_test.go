@@ -255,6 +255,7 @@ func sampleCommands() []Command {
 		&InitCluster{ID: "c1", Version: 1},
 		&UpdateCluster{HoldsVersion: new(true)},
 		&Report{model.Report{Node: "n1", Facts: &model.NodeFacts{ClusterVersion: 1}}},
+		&PriceRuns{Runs: []RunToPrice{{Run: "r1", Reported: &model.RunLifetime{Run: "r1", LivedMS: 1}, ReportAgeMS: 2}}},
 		&ChargeRuns{Runs: []model.RunLifetime{{Run: "r1", LivedMS: 1}}},
 		&RemoveUser{User: "bob", KeepIssued: true},
 		&EnterInstance{ID: "i1", Entrance: EnterByExec},

@@ -142,7 +142,7 @@ func may(v View, cmd Command, by Caller) bool {
 		return false
 	}
 	switch c := cmd.(type) {
-	case *InitCluster, *RaiseVersion, *Tick, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
+	case *InitCluster, *RaiseVersion, *Tick, *FoldHistory, *PlaceRuns, *EvictRuns, *RenewLeases, *ChargeRuns, *PriceRuns, *ExpireLeases, *SetReachable, *InstallTemplates,
 		*AdmitNode, *IdentifyNode, *LoadSnapshot, *RaiseIncarnation, *NoteKeyUse, *SignOut:
 		return system
 	case *CreateKey:

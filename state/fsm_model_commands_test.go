@@ -362,7 +362,7 @@ func (m *modelRun) suggest(t *rapid.T, r *model.Resources) *Suggestion {
 	case 2:
 		return &Suggestion{Reason: "gpu_kind_absent", Message: "never", Kind: SuggestFail}
 	}
-	s := &Suggestion{Node: one(t, m.nodes, "node")}
+	s := &Suggestion{Node: one(t, m.nodes, "node"), RecordsPriced: !rarely(t, "older leader")}
 	there, count, milli := m.inventory(s.Node).Devices, r.GPUCount, r.MilliPerGPU()
 	if rarely(t, "nonsense") {
 		s.Node = one(t, append([]string{"n3"}, m.nodes...), "node")

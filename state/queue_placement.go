@@ -71,6 +71,8 @@ type Suggestion struct {
 	IsBackfill bool `cbor:"210,keyasint,omitempty"`
 	// Blockers lists the IDs of the active runs that a waiting run is blocked by. Their owners are notified.
 	Blockers []string `cbor:"150,keyasint,omitempty"`
+	// RecordsPriced makes the run's meter record which of its resources have a price. The leader always sets it.
+	RecordsPriced bool `cbor:"1140,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *PlaceRuns) apply(t *entryTx) error {
@@ -226,6 +228,9 @@ func (t placer) assign(
 	// Count the run toward the monthly limit, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&placed)
 	meter := billing.NewMeter(&placed, instances.Get(t, "id", placed.Instance), q)
+	if s.RecordsPriced {
+		meter.Priced = resourcesOf(resourcePricesOf(t.view(), &placed))
+	}
 	t.books().Start(meter, s.Stamp, node.Stamp.BootID)
 	if volume != nil {
 		t.volumes.attach(volume, &placed)

@@ -5,10 +5,11 @@ import (
 	"strings"
 
 	"berth/model"
+	"berth/state/billing"
 )
 
 // An active run has a "limit gap" if it escapes a price, budget or max duration that the operator would expect to
-// apply. For example, a run's price is fixed when the run is placed, so a price that is set later has no effect on it.
+// apply. For example, a budget can't stop a run whose GPUs have no price.
 
 // LimitGaps returns warnings about the limit gaps among a workspace's active runs. There is one warning per reason,
 // which names the affected instances.
@@ -52,22 +53,15 @@ func (m Costs) limitGap(run *model.Run) string {
 	meter := m.Meter(run.ID)
 	node := m.Node(run.Node)
 
-	// run.Rate is the hourly price from when the run was placed. current.Rate is what the run would cost if it were
-	// placed now, and withoutGPUs.Rate is the part of that price that isn't for GPUs.
+	// current is what the run would cost if it were placed now.
 	current := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
-	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
 	isFree := run.Rate == 0
 
-	// Look for a price that was set after the run was placed.
-	if isFree && current.Rate > 0 {
-		if hasBudget {
-			return "started before pricing was set up; not billed or limited by budgets until restarted"
+	// The leader applies a first price at once, except during an upgrade from a version that couldn't.
+	if m.Cluster().Version < new(PriceRuns).SinceVersion() {
+		if rate, _ := m.pricesDue(run, billing.Meters.Get(m, run.ID)); rate > run.Rate {
+			return "started before a price was set; that price applies once all nodes are upgraded"
 		}
-		return "started before pricing was set up; not billed until restarted"
-	}
-	paysNothingForGPUs := run.Rate == withoutGPUs.Rate
-	if paysNothingForGPUs && run.Rate < current.Rate {
-		return "started before the GPU price was set; GPUs aren't billed until the next restart"
 	}
 
 	// The remaining gaps let a run escape a budget.
@@ -82,7 +76,7 @@ func (m Costs) limitGap(run *model.Run) string {
 		return fmt.Sprintf("may exceed the budget because node %s was unreachable when the budget was set", node.Name)
 	}
 	if isFree && current.UnpricedType != "" {
-		return fmt.Sprintf("budgets don't apply because GPU type %s has no price. Set one (berth admin price set gpu %s AMOUNT) and restart the instance",
+		return fmt.Sprintf("budgets don't apply because GPU type %s has no price. To set one: berth admin price set gpu %s AMOUNT",
 			current.UnpricedType, model.ShellWord(current.UnpricedType))
 	}
 	return ""

@@ -29,7 +29,7 @@ func registerPrices(r *api.Router) {
 	api.AddObject(r, "GET /prices", "list-prices", "List all prices", listPrices)
 	api.AddObject(r, "GET /prices/{resource}", "get-price", "Get a price", getPrice)
 	api.AddObject(r, "PUT /prices", "set-price",
-		"Set a resource's hourly price. Applies to runs scheduled from now on", setPrice)
+		"Set a resource's hourly price. Applies to new runs, and to active runs for which the resource was free", setPrice)
 	api.AddRoute(r, "DELETE /prices", "delete-price", "Remove a price", removePrice)
 }
 

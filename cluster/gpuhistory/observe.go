@@ -86,7 +86,7 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	if run.Phase.IsTerminal() {
 		r.Until = run.Times.Ended.UTC()
 		r.Cost = run.Cost
-		r.IdleCost = model.Cost(run.Rate, run.Unused.IdleMS)
+		r.IdleCost = run.IdleCost()
 	}
 
 	for _, held := range run.Devices {

@@ -31,7 +31,7 @@ func (b *builder) withIdleSpans(stored *Run) *Run {
 		// The run is active, so get its cost so far from the replicated state.
 		metered := b.view.WithMeter(run, b.now)
 		r.Cost = metered.Cost
-		r.IdleCost = max(spansCost, model.Cost(r.Rate, metered.Unused.IdleMS))
+		r.IdleCost = max(spansCost, metered.IdleCost())
 		if end := b.LatestEnd(run); !end.IsZero() {
 			r.EndsBy = later(end, b.now).UTC()
 		}
@@ -44,6 +44,11 @@ func (b *builder) withIdleSpans(stored *Run) *Run {
 // idleSpansOf returns all of a run's idle spans. GPUs that were idle at the same time share a span.
 func (b *builder) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	end := cmp.Or(r.Until, b.now)
+	var rateSince time.Time
+	if run := b.view.Run(r.Run); run != nil {
+		rateSince = run.RateSince()
+	}
+
 	for _, idle := range b.store.idle[r.Run] {
 		pricedUntil := earlier(idle.Until, end)
 		shownUntil := pricedUntil
@@ -68,8 +73,9 @@ func (b *builder) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		slices.Sort(span.GPUs)
 		span.Rate += rate
 
-		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause rather than idle cost.
-		billed := pricedUntil.Sub(idle.From) - gpu.ShortestIdleTime
+		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause rather than idle cost. Nor
+		// does the rate apply to the time before a price was set.
+		billed := pricedUntil.Sub(later(idle.From.Add(gpu.ShortestIdleTime), rateSince))
 		span.Cost += model.Cost(rate, billed.Milliseconds())
 	}
 	return spans

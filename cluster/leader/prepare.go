@@ -57,6 +57,7 @@ func (l *Leader) Prepare(view state.View, by state.Caller, cmd state.Command) {
 		for i := range c.Placements {
 			suggestion := &c.Placements[i].Suggestion
 			suggestion.Stamp = l.recentStamp(view, suggestion.Node)
+			suggestion.RecordsPriced = suggestion.Kind == state.SuggestPlace
 		}
 	}
 }

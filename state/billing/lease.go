@@ -141,7 +141,7 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	if elapsed <= 0 {
 		return false // the heartbeat is no newer than the last renewal
 	}
-	if r.isDeadline != lease.IsDeadline {
+	if r.isDeadline != lease.IsDeadline || m.IsRepriced {
 		return true
 	}
 
@@ -275,6 +275,11 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 // grant renews m's lease according to plan. If a budget denied the renewal, grant records the denial and reserves
 // nothing more, and the lease usually keeps its end.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
+	if m.IsRepriced {
+		b.grantRepriced(m, plan, heartbeat, lifetime)
+		return
+	}
+
 	denied := plan.deniedBy != nil
 	if denied {
 		plan.span.to = m.GrantedMS
@@ -360,7 +365,7 @@ type LeaseState struct {
 	GrantedMS int64 // Meter.GrantedMS
 
 	// IsDue reports whether RenewLeases has anything to do. That's the case when a quarter of the grant has been used,
-	// the lease has no end yet, a budget has just been set, or the guard has just confirmed the deadline.
+	// the lease has no end yet, a budget or price has just been set, or the guard has just confirmed the deadline.
 	IsDue bool
 
 	// IsRenewable reports whether the budgets can pay for more time, or the lease needs a new end even if they can't.
@@ -403,7 +408,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 			GrantedMS:    m.GrantedMS,
 			IsDue:        m.isRenewalDue(heartbeat.Stamp, lifetime, &plan) || confirms,
 			IsRenewable:  !denied || needsEnd,
-			ChangesState: confirms || newDenial,
+			ChangesState: confirms || newDenial || m.IsRepriced,
 		})
 	}
 

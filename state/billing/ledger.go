@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// Ledger records each run's costs by day and generation. A new generation starts when a spending limit is set on a
-// workspace that had none, and the limit counts only that generation's costs.
+// Ledger records each run's costs by day, generation and rate. A new generation starts when a spending limit is set on
+// a workspace that had none, and the limit counts only that generation's costs.
 //
 // There are two kinds of entries:
 //   - A time entry records the cost of running on a node. An active run's time entry for the current day is called
@@ -22,14 +22,16 @@ var Ledger = &memdb.Table[model.LedgerEntry]{
 	Indexes: []memdb.Index[model.LedgerEntry]{
 		{Name: "id", Key: ledgerKey},
 		{Name: "day", Key: func(e *model.LedgerEntry) []byte {
-			return memdb.Key(e.Workspace, DayKey(e.Day), e.Run, e.Generation, e.Model)
+			return memdb.Key(e.Workspace, DayKey(e.Day), e.Run, e.Generation, e.Model, rateKey(e.Rate))
 		}},
 	},
 }
 
 func ledgerKey(e *model.LedgerEntry) []byte {
-	return memdb.Key(e.Run, DayKey(e.Day), e.Generation, e.Model)
+	return memdb.Key(e.Run, DayKey(e.Day), e.Generation, e.Model, rateKey(e.Rate))
 }
+
+func rateKey(rate int64) uint64 { return uint64(rate) } // #nosec G115 -- not negative
 
 // Usage is the sum of one day's ledger entries that share a workspace, user, project, GPU type and model. It doesn't
 // include the open entries in the meters. The sums remain after DeleteEntries has deleted the entries.
@@ -90,7 +92,7 @@ func (m *Meter) LedgerEntry() *model.LedgerEntry {
 		GPUType:        m.GPUType,
 		Day:            m.OpenEntry.Day,
 		Generation:     m.OpenEntry.Generation,
-		Rate:           m.Rate,
+		Rate:           m.rateOf(m.OpenEntry.Period),
 		Amount:         m.OpenEntry.Amount,
 		MS:             m.OpenEntry.MS,
 		ChargedThrough: m.ChargedMS,
@@ -118,7 +120,7 @@ func (m *Meter) openEntryUsage() *Usage {
 		GPUMS:       GPUTime(o.MS, m.GPUMilli),
 		Runs:        1,
 		IdleGPUMS:   GPUTime(o.Unused.IdleMS, m.GPUMilli),
-		IdleSpent:   model.Cost(m.Rate, o.Unused.IdleMS),
+		IdleSpent:   model.Cost(m.rateOf(o.Period), o.Unused.IdleMS),
 		BrokenGPUMS: GPUTime(o.Unused.BrokenMS, m.GPUMilli),
 	}
 }
@@ -126,14 +128,14 @@ func (m *Meter) openEntryUsage() *Usage {
 // GPUTime converts run time to GPU time, both in ms. For example, 1000 ms on half a GPU (gpuMilli 500) is 500 ms.
 func GPUTime(ms, gpuMilli int64) int64 { return ms * gpuMilli / 1000 }
 
-// switchEntry posts m's open entry and opens the one for another day or generation.
+// switchEntry posts m's open entry and opens the one for another day, generation or rate.
 func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	b.postEntry(m)
-	m.OpenEntry = OpenEntry{Day: day, Generation: generation}
+	m.OpenEntry = OpenEntry{Day: day, Generation: generation, Period: m.periodAt(m.ChargedMS)}
 
 	// The new entry may be in the ledger already, in which case it moves back into the meter. That happens if a
 	// spending limit is set and removed on the same day, because the run then returns to generation 0 (no limit).
-	posted := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
+	posted := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "", rateKey(m.rateOf(m.OpenEntry.Period)))
 	if posted == nil {
 		return
 	}

@@ -193,13 +193,14 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	}
 }
 
-// postCharge charges a run for the next ms milliseconds, which must lie within the reserved period p. It moves the cost
-// from reserved to spent, and adds the cost to the meter's current ledger entry.
+// postCharge charges a run for the next ms milliseconds, which must lie within the reserved period p and have one
+// rate. It moves the cost from reserved to spent, and adds the cost to the meter's current ledger entry.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
 	b.addMoney(m, p.Day, p.Generation, -amount, amount)
 
-	if m.OpenEntry.Day != p.Day || m.OpenEntry.Generation != p.Generation {
+	open := &m.OpenEntry
+	if open.Day != p.Day || open.Generation != p.Generation || open.Period != m.periodAt(m.ChargedMS) {
 		b.switchEntry(m, p.Day, p.Generation)
 	}
 	m.OpenEntry.Amount += amount

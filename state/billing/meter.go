@@ -34,11 +34,19 @@ type Meter struct {
 	User      string        `cbor:"4,keyasint"`
 	Project   string        `cbor:"5,keyasint,omitempty"`
 
-	// The price, fixed at placement.
+	// The price, set at placement. It only changes when a free resource gets a price (meter_reprice.go).
 	GPUType        string `cbor:"7,keyasint,omitempty"`
 	GPUMilli       int64  `cbor:"8,keyasint,omitempty"`  // total across all GPUs
 	Rate           int64  `cbor:"10,keyasint,omitempty"` // micro-USD per hour
 	otherRanksRate int64  // combined Rate of the gang's unplaced ranks; set only during the first grant
+
+	// Priced lists the resources that Rate pays for: "cpu", "memory" and the UUIDs of GPUs. If it's empty although Rate
+	// isn't 0, they weren't recorded.
+	Priced []string `cbor:"1140,keyasint,omitempty" since:"2"`
+	// EarlierRates holds the rates that applied before Rate, oldest first.
+	EarlierRates []model.RatePeriod `cbor:"1141,keyasint,omitempty" since:"2"`
+	// IsRepriced is set from when Rate rises until the lease is next renewed.
+	IsRepriced bool `cbor:"1142,keyasint,omitempty" since:"2"`
 
 	// Charged and reserved time.
 	ChargedMS    int64            `cbor:"14,keyasint,omitempty"`
@@ -107,6 +115,8 @@ type OpenEntry struct {
 	MS         int64     `cbor:"4,keyasint,omitempty"`
 	// Unused holds the time in which the GPUs were idle or broken. MS includes the idle time, but not the broken time.
 	Unused model.UnusedTime `cbor:"5,keyasint,omitzero"`
+	// Period says which of the meter's rates the entry is for (see Meter.periodAt).
+	Period int `cbor:"6,keyasint,omitempty" since:"2"`
 }
 
 // NewMeter returns the meter for a run that's about to be placed. inst is nil for an external run.
@@ -153,10 +163,16 @@ func (m *Meter) Reserved() int64 {
 	return sum
 }
 
-// Cost returns the cost of the time between two lifetime readings, in micro-USD. It subtracts two rounded totals, so
-// the costs of consecutive intervals add up exactly.
-func (m *Meter) Cost(from, to int64) int64 {
-	return model.Cost(m.Rate, to) - model.Cost(m.Rate, from)
+// Cost returns the cost of the time between two lifetime readings, in micro-USD. For each rate, it subtracts two
+// rounded totals, so the costs of consecutive intervals add up exactly.
+func (m *Meter) Cost(from, to int64) (cost int64) {
+	for _, p := range m.EarlierRates {
+		if end := min(to, p.EndMS); from < end {
+			cost += model.Cost(p.Rate, end) - model.Cost(p.Rate, from)
+			from = end
+		}
+	}
+	return cost + model.Cost(m.Rate, to) - model.Cost(m.Rate, from)
 }
 
 // EstimateLifetime estimates the lifetime of a run whose process ran between from and until. The result is the charged

@@ -118,7 +118,7 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	to := min(lifetime, m.GrantedMS)
 	for m.ChargedMS < to {
 		p := m.Reservations[0]
-		end := min(to, p.EndMS)
+		end := m.untilRateChange(m.ChargedMS, min(to, p.EndMS))
 		b.postCharge(m, p, end-m.ChargedMS)
 		m.ChargedMS = end
 		if end == p.EndMS {

@@ -43,6 +43,7 @@ func (b *Books) stopMeter(m *Meter, run *model.Run) {
 	m.Commitment = Commitment{}
 	run.Cost = b.closeEntries(m)
 	run.ChargedMS = m.ChargedMS
+	run.EarlierRates = m.EarlierRates
 	run.Unused = m.UnusedTime()
 	run.BrokenReason = m.ExplainBrokenTime()
 	run.Warnings = nil

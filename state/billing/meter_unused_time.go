@@ -2,6 +2,7 @@ package billing
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"berth/model"
@@ -9,7 +10,8 @@ import (
 
 // A run pays for its lifetime, which is its billable time in ms (see Meter). A node also reports three kinds of time in
 // which a run holds GPUs without using them (model.UnusedTime):
-//   - Broken time, when a GPU isn't working. It's free, so it isn't part of the lifetime.
+//   - Broken time, when a GPU isn't working, or the container is frozen because the node's disk is full. It's free, so
+//     it isn't part of the lifetime.
 //   - Idle time, when the workload isn't using the GPUs. It's charged like any other time, but shown separately.
 //   - Startup time, before the process starts. It's free up to model.FreeStartupTime. The rest, the "charged startup
 //     time" (StartupMS), is part of the lifetime.
@@ -68,12 +70,12 @@ func (m *Meter) UnusedTime() model.UnusedTime {
 	}
 }
 
-// ExplainBrokenTime describes the GPU failure behind the run's broken time, or returns "" if there was none.
+// ExplainBrokenTime describes the fault behind the run's broken time, or returns "" if there was none.
 func (m *Meter) ExplainBrokenTime() string {
 	if m.Unused.BrokenMS == 0 {
 		return ""
 	}
-	return cmp.Or(m.BrokenReason, "a GPU failed")
+	return cmp.Or(m.BrokenReason, "the node's disk was full, or a GPU failed")
 }
 
 // chargeTimes charges a run up to lifetime, and adds any new unused time to the ledger.
@@ -103,7 +105,14 @@ func (b *Books) addIdle(m *Meter, ms int64) {
 	a := b.openAccount(m.Workspace)
 	totalIdle := m.ChargedIdleMS + idle
 	a.IdleGPUMS += GPUTime(totalIdle, m.GPUMilli) - GPUTime(m.ChargedIdleMS, m.GPUMilli)
-	a.IdleSpent += m.Cost(m.ChargedIdleMS, totalIdle)
+	period := m.OpenEntry.Period
+	rate := m.rateOf(period)
+	a.IdleSpent += model.Cost(rate, totalIdle) - model.Cost(rate, m.ChargedIdleMS)
+	if period < len(m.EarlierRates) {
+		m.EarlierRates = slices.Clone(m.EarlierRates)
+		m.EarlierRates[period].IdleMS += idle
+	}
+
 	m.ChargedIdleMS = totalIdle
 	m.OpenEntry.Unused.IdleMS += idle
 }

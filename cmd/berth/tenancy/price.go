@@ -119,8 +119,8 @@ func priceSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set gpu TYPE|cpu|memory AMOUNT",
 		Short: "Set a resource's hourly price in USD",
-		Long: `Set the hourly price per GPU, per CPU or per GiB of memory. Active runs keep their
-current rate.
+		Long: `Set the hourly price per GPU, per CPU or per GiB of memory. Active runs keep the prices
+that they started with. If the resource was free, they pay for it from now on.
 
 GPU type matching is flexible: a100, 'A100 80GB', 'RTX 4090', rtx4090 and 4090 all work. Use '*'
 for any type. The longest match wins, and a node's price overrides the cluster-wide price.`,

@@ -93,6 +93,10 @@ func moneySections(r *model.Run) []output.Section {
 	if r.Rate > 0 {
 		sections = append(sections, output.Section{Label: "Charged time", Text: words.Millis(r.ChargedMS)})
 	}
+	for _, p := range r.EarlierRates {
+		text := words.Money(p.Rate) + "/h until " + output.Time(p.Until) + ", when a price was set"
+		sections = append(sections, output.Section{Label: "Earlier rate", Text: text})
+	}
 	if r.UnpaidMS > 0 {
 		sections = append(sections, output.Section{Label: "Unpaid time", Text: words.Millis(r.UnpaidMS)})
 	}
@@ -134,7 +138,7 @@ func unusedSections(r *model.Run) (sections []output.Section) {
 	if r.Unused.IdleMS > 0 {
 		text := words.Millis(r.Unused.IdleMS)
 		if r.Rate > 0 {
-			text += " (cost " + words.Money(model.Cost(r.Rate, r.Unused.IdleMS)) + ")"
+			text += " (cost " + words.Money(r.IdleCost()) + ")"
 		}
 		sections = append(sections, output.Section{Label: "GPU idle time", Text: text})
 	}

@@ -123,9 +123,21 @@ func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Calle
 	// also comes from the system, but it releases runs.
 	_, finishesSetup := cmd.(*state.FinishSetup)
 	if err == nil && (by.Role != model.RoleSystem || finishesSetup) {
-		err = errors.Join(c.placeRuns(ctx), c.disks.afterCommand())
+		err = errors.Join(c.priceRuns(), c.placeRuns(ctx), c.disks.afterCommand())
 	}
 	return res, err
+}
+
+// priceRuns applies first prices to the active runs.
+func (c *cluster) priceRuns() error {
+	cmd := &state.PriceRuns{}
+	for _, run := range c.View().UnpricedRuns() {
+		cmd.Runs = append(cmd.Runs, state.RunToPrice{Run: run.ID})
+	}
+	if len(cmd.Runs) == 0 || c.View().Cluster().Version < cmd.SinceVersion() {
+		return nil
+	}
+	return c.propose(byLeader, cmd)
 }
 
 // placeRuns runs the scheduler until nothing changes.
