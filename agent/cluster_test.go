@@ -45,6 +45,7 @@ type fakeCluster struct {
 	expired    []string             // reported as deleted
 	heartbeats []model.Heartbeat
 	errors     []model.RunProgramError
+	lifetimes  []model.RunLifetime
 	startOvers []model.RunStartOver
 	volumes    []model.VolumeReport  // all reports of volumes
 	health     []model.DeviceHealth  // all changes of the health of devices
@@ -224,6 +225,7 @@ func (c *fakeCluster) report(report model.Report) error {
 		for _, release := range report.Released {
 			c.release(release)
 		}
+		c.lifetimes = append(c.lifetimes, report.Lifetimes...)
 		c.errors = append(c.errors, report.ProgramErrors...)
 		c.startOvers = append(c.startOvers, report.StartOvers...)
 		c.volumes = append(c.volumes, report.Volumes...)

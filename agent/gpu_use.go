@@ -6,6 +6,7 @@ import "time"
 // is how long it has been running, and for how much of that time its GPUs were broken or idle.
 type gpuUse struct {
 	broken          bool          // true if any GPU is broken, since the run needs all of them
+	frozen          bool          // true if the container is frozen because the node's disk is full
 	idle, total     int           // how many of the run's GPUs are idle, and how many it has
 	unresponsiveFor time.Duration // how long the driver has been unresponsive
 }
@@ -39,7 +40,10 @@ func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	// for a while, and the GPUs' current state says nothing about that period.
 	firstMeasurement := s.livedMS == 0
 	if added > 0 && !firstMeasurement {
-		if use.broken {
+		if use.frozen {
+			s.frozenMS += added
+		}
+		if use.broken || use.frozen {
 			s.unused.BrokenMS += added
 		} else if use.total > 0 {
 			// Count the idle share: with one of four GPUs idle, that's a quarter of the time.
@@ -58,6 +62,11 @@ func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	}
 
 	use.total = len(assignment.Devices)
+
+	// A run that's being stopped keeps running on a full disk, so that it can save its work.
+	if r := a.runners[run]; r != nil {
+		use.frozen = a.disk.IsFull() && !r.stopping
+	}
 
 	// If the run is allowed to start on faulty GPUs, only lost or unresponsive ones count as broken.
 	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)

@@ -24,6 +24,9 @@ import (
 // count against the run. It's twice the timeout for a start.
 const startSlack = 2 * actionTimeout
 
+// frozenStepMS is the step in which a frozen run's max_duration deadline is postponed.
+const frozenStepMS = 10_000
+
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
 
 // wantedDeadlines returns the deadlines that the run should have now.
@@ -70,6 +73,9 @@ func (in *input) maxDurationDeadline() checkpoint.Deadline {
 	if startedMS == 0 {
 		kill = in.estimateMaxDurationKill(limitMS)
 	}
+
+	// Time spent frozen on a full disk doesn't count. It's rounded up, because each change has to be sent to the guard.
+	kill += (stored.FrozenMS + frozenStepMS - 1) / frozenStepMS * frozenStepMS
 	return checkpoint.Deadline{Term: kill - spec.MaxDurationGrace().Milliseconds(), Kill: kill}
 }
 
@@ -189,15 +195,16 @@ func (in *input) wasEndedByGuard() bool {
 	return exitTimeUnknown || p.exitedMS+toleranceMS >= firstSignalMS
 }
 
-// wasEndedBeforeStart reports whether the guard killed the container before its process started, because the start
-// took longer than the lease.
+// wasEndedBeforeStart reports whether the container exited before its process started, because the guard killed it
+// when the start took longer than the lease, or because the disk was full.
 func (in *input) wasEndedBeforeStart() bool {
 	c := in.container
 	if c == nil || c.State != runtime.StateExited {
 		return false
 	}
 	neverStarted := c.StartedAt.IsZero() && in.progress.lifecycle.StartedMS == 0
-	return neverStarted && in.assignment.Desired != model.RunDesiredStopped && in.wasEndedByGuard()
+	interrupted := in.progress.startRefused || in.wasEndedByGuard()
+	return neverStarted && in.assignment.Desired != model.RunDesiredStopped && interrupted
 }
 
 // expiryReport returns the final report for a run that has reached its deadline.

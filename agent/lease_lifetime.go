@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"berth/agent/checkpoint"
+	"berth/internal/retry"
 	"berth/model"
 )
 
@@ -22,6 +23,8 @@ type processInfo struct {
 	livedMS int64
 	// unused is how much of livedMS the GPUs spent idle or broken.
 	unused model.UnusedTime
+	// frozenMS is the part of unused.BrokenMS in which the container was frozen because the node's disk was full.
+	frozenMS int64
 	// pid is 0 unless the process is running.
 	pid int
 	// leaseEndMS is when the guard, the process that enforces deadlines, will kill the run unless the cluster renews
@@ -49,7 +52,11 @@ func (a *Agent) lifetimeAt(r *runner, atMS int64) int64 {
 	}
 
 	use := a.gpuUseOf(r.run)
+	frozenMS := process.frozenMS
 	process.addLifetime(use.reportableMS(atMS-process.startedMS), use)
+	if process.frozenMS != frozenMS {
+		retry.Notify(r.wake) // the run's max duration now ends later
+	}
 	return process.livedMS
 }
 
@@ -63,7 +70,8 @@ func (r *runner) publishProcess() {
 
 	// Start from the longer of the two lifetimes, and fill in the rest of next below.
 	lifecycle.LivedMS = max(lifecycle.LivedMS, r.process.livedMS)
-	next := processInfo{livedMS: lifecycle.LivedMS, unused: r.process.unused}
+	lifecycle.FrozenMS = max(lifecycle.FrozenMS, r.process.frozenMS)
+	next := processInfo{livedMS: lifecycle.LivedMS, unused: r.process.unused, frozenMS: lifecycle.FrozenMS}
 
 	// Times that were saved before a reboot mean nothing on this boot's clock.
 	sameBoot := lifecycle.BootID == a.cfg.BootID
@@ -143,6 +151,8 @@ func (r *runner) recordStart(at time.Time) error {
 	// the lifetime includes the earlier processes.
 	startMS := (start + time.Millisecond - 1).Milliseconds()
 	lifecycle.StartedMS = startMS - lifecycle.Restarts.EarlierMS
+	lifecycle.StartingMS = 0
+	lifecycle.Origin = time.Now().UTC().Add(milliseconds(lifecycle.StartedMS) - a.cfg.Boottime())
 
 	r.progress.exitedMS = 0
 	r.logStart()

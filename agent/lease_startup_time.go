@@ -1,11 +1,9 @@
 package agent
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"berth/agent/hostcheck"
 	"berth/agent/images"
 	"berth/model"
 	"berth/model/oci"
@@ -22,33 +20,32 @@ type startup struct {
 	inputBytes atomic.Int64 // how much of the inputs the latest attempt has received; needs no lock
 }
 
-// nodeDelayReasons are the reasons for a delayed start that are the node's fault, not the user's.
-var nodeDelayReasons = []string{
-	reasonRuntimeDown,
-	reasonRuntimeInsecure,
-	reasonGPUDown,
-	reasonGPUStarting,
-	reasonAwaitingTest,
-	reasonDeviceBusy,
-	reasonNoGuard,
-	reasonNoShare,
-	reasonNoAddress,
-	hostcheck.ReasonNetworkFailed,
-	hostcheck.ReasonVolumeFailed,
-}
-
-// isStartingUp reports whether the run is accruing startup time: its first process has yet to start, and the node isn't
-// to blame for the delay.
+// isStartingUp reports whether the run is accruing startup time: its first process has yet to start, and the node is
+// fetching or preparing something that the user chose. Every other wait is free, such as for the node's disk, runtime
+// or GPUs, or for a volume that's on its way. The leader decides what a wait for the rest of a gang costs.
 func (in *input) isStartingUp() bool {
-	if in.assignment == nil || in.isTooLateToCreate() || in.isRestarting() {
+	p := &in.progress
+	if in.assignment == nil || in.container != nil || in.isTooLateToCreate() || in.isRestarting() {
 		return false
 	}
-	// Waiting for a volume to arrive from another node doesn't count, whether it's this run's volume or that of another
-	// run in its gang, the group that it starts with.
+	if p.awaitsDiskSpace || in.containerStale {
+		return false
+	}
+	// While a volume of the run or its gang is on its way, nothing else delays the start.
 	if in.awaitsVolume() || in.assignment.GangWait == model.GangAwaitsVolumes {
 		return false
 	}
-	return !slices.Contains(nodeDelayReasons, in.progress.reason)
+
+	// A reason stays in place after its step has finished, so check the step's result as well.
+	switch p.reason {
+	case reasonRuntimeDown:
+		return false
+	case reasonUpload, reasonInputs:
+		return p.resources == nil && in.preparing
+	case reasonDeleting:
+		return true
+	}
+	return p.image == ""
 }
 
 // addStartupTime adds elapsed to every run that's starting up. It's only called after a successful heartbeat. Time

@@ -513,7 +513,7 @@ func crashLimited(t *testing.T, h *host, point string, away time.Duration) {
 	if reasons := map[string]bool{"lease_expired": true, "max_duration": true}; !reasons[r.reason] {
 		t.Errorf("it ended for %s: %s", r.reason, r.message)
 	}
-	if lived := h.Lifetime("run-1"); milliseconds(r.end.LivedMS) > lived || milliseconds(r.end.LivedMS) < lived-2*time.Second && point != crashAfterStart {
+	if lived := h.Lifetime("run-1"); milliseconds(r.end.LivedMS) > lived || milliseconds(r.end.LivedMS) < lived-2*time.Second {
 		t.Errorf("it lived for %s, and %s was reported", lived, milliseconds(r.end.LivedMS))
 	}
 	second.stop(t)

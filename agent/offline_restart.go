@@ -116,6 +116,7 @@ func (r *runner) restart(end *model.RunReport, in input) error {
 	}
 	lifecycle.FirstStartedMS = cmp.Or(lifecycle.FirstStartedMS, lifecycle.StartedMS)
 	lifecycle.StartedMS = 0 // marks the restart as pending, until the new process starts
+	lifecycle.Origin = time.Time{}
 	lifecycle.LivedMS = in.livedMS()
 	lifecycle.Health = checkpoint.PassedChecks{} // the new process may fail its checks while it loads
 	if err := r.saveLifecycle(lifecycle); err != nil {

@@ -16,6 +16,10 @@ func (a *Agent) reportEarlierBoots() {
 		return
 	}
 
+	for _, run := range runs {
+		a.recoverLifetime(run)
+	}
+
 	report := model.Report{Lifetimes: a.finalLifetimes(runs)}
 	for _, run := range runs {
 		// If the run exited before the reboot, send its saved final report too.

@@ -106,6 +106,13 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 			return err
 		}
 	} else {
+		// The container is about to go, so neither a later container nor a later write to the log belongs to its start.
+		if l := &r.progress.lifecycle; l.StartingMS != 0 || !l.Origin.IsZero() {
+			if err := r.cancelStart(); err != nil {
+				return err
+			}
+		}
+
 		// The cluster may have ended the run without knowing how long it ran.
 		r.agent.saveLifetimes([]model.RunLifetime{{
 			Run:     r.run,

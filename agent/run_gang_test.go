@@ -136,7 +136,8 @@ func TestWaitingRankGivesUp(t *testing.T) {
 	}
 }
 
-func TestRankDoesntPayForTheMoveOfAnother(t *testing.T) {
+// The leader, and not the rank's node, decides what the wait for another rank costs.
+func TestRankDoesntCountTheWaitForAnother(t *testing.T) {
 	inSynctest(t, func(t *testing.T, h *host) {
 		c, d := h.cluster, h.startDaemon("")
 		defer d.stop(t)
@@ -144,7 +145,7 @@ func TestRankDoesntPayForTheMoveOfAnother(t *testing.T) {
 		for _, wait := range []model.GangWait{model.GangAwaitsVolumes, model.GangAwaitsContainers} {
 			c.setGangWait("run-1", wait)
 			advance(3 * time.Minute)
-			if last, _ := c.lastHeartbeat("run-1"); (last.Unused.StartupMS == 0) != (wait == model.GangAwaitsVolumes) {
+			if last, _ := c.lastHeartbeat("run-1"); last.Unused.StartupMS != 0 {
 				t.Errorf("the wait for %s costs %+v", wait, last.Unused)
 			}
 		}

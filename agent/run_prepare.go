@@ -163,6 +163,7 @@ func (r *runner) finishPreparing(
 	}
 
 	r.logEmptiedCache(resources)
+	r.progress.diskDir = resources.Disk
 
 	if f := worstFailure(failures); f != nil {
 		r.handlePrepareError(in, f)
@@ -199,7 +200,7 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 		// Requeue the run, and give the scheduler fresh data about this node.
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
-	case f.couldBeHostFault():
+	case f.couldBeHostFault() && !r.isCausedByFullDisk(f.err):
 		// The node's start test checks whether any container at all could start here.
 		if fault := r.agent.startTest.Fault(); fault != nil {
 			// The test has failed, so the node is at fault. Requeue the run, which doesn't use up one of its restarts.

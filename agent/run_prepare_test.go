@@ -185,7 +185,7 @@ func TestPreparingIsTriedAgain(t *testing.T) {
 		fail   func(*host, int)
 		reason string
 	}{
-		{func(h *host, n int) { repeat(n, func() { h.volumes.FailNext("Mount", runtime.ErrNoSpace) }) }, "no_space"},
+		{func(h *host, n int) { repeat(n, func() { h.volumes.FailNext("Mount", runtime.ErrTooLarge) }) }, "no_space"},
 		{func(h *host, n int) { repeat(n, func() { h.networks.FailNext("Attach", runtime.ErrNoAddress) }) }, "no_address"},
 	} {
 		for _, lasts := range []bool{false, true} {
@@ -430,7 +430,7 @@ func TestPullsThatFail(t *testing.T) {
 	}
 }
 
-// A pull is retried for a while if the registry is unreachable or the disk is full.
+// A pull is retried for a while if the registry is unreachable or the image is too large.
 func TestPullsAreTriedAgain(t *testing.T) {
 	const reference = "registry.lab/train:1"
 	for _, test := range []struct {
@@ -439,7 +439,7 @@ func TestPullsAreTriedAgain(t *testing.T) {
 		lasts  bool
 	}{
 		{runtime.ErrRegistry, "registry_unavailable", false}, {runtime.ErrRegistry, "registry_unavailable", true},
-		{runtime.ErrNoSpace, "no_space", false}, {runtime.ErrNoSpace, "no_space", true},
+		{runtime.ErrTooLarge, "no_space", false}, {runtime.ErrTooLarge, "no_space", true},
 	} {
 		inSynctest(t, func(t *testing.T, h *host) {
 			c := h.cluster

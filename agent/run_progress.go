@@ -32,6 +32,12 @@ type progress struct {
 	networkAttached bool
 	// mountedDisk is the ID of the disk that may be mounted for the run, or empty if there is none.
 	mountedDisk string
+	// diskDir is where the latest attempt to prepare the resources mounted the run's disk, or empty if it didn't.
+	diskDir string
+	// awaitsDiskSpace is true from when a full disk interrupts a step of the start until that step succeeds.
+	awaitsDiskSpace bool
+	// startRefused is true if a full disk has kept the current container's process from starting.
+	startRefused bool
 	// gangReached is true once the rest of the run's gang has answered its pings. A gang is a group of runs that start
 	// together.
 	gangReached bool

@@ -105,6 +105,13 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 func (r *runner) createContainer(ctx context.Context, in input) {
 	a := r.agent
 	a.cfg.Crash(crashBeforeCreate)
+
+	// Creation might succeed on a full disk, but the container would have no log, notices or SSH keys.
+	if a.isDiskFull() {
+		r.awaitDiskSpace(in, "create", runtime.ErrNoSpace)
+		return
+	}
+
 	r.writeNoticeAndKeys(in.assignment)
 	if err := r.writeGangFiles(in.assignment); err != nil {
 		r.handleCreateError(in, err)
@@ -140,7 +147,7 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 		return
 	}
 
-	r.failures = 0
+	r.resetFailures()
 	r.progress.guard.deadlineUnknown = true // any deadline that the guard process has is for an earlier container
 	r.setContainer(&runtime.Container{
 		ID:         r.run,
@@ -169,6 +176,9 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 // handleCreateError schedules a retry or fails the run, depending on why its container couldn't be created.
 func (r *runner) handleCreateError(in input, err error) {
 	switch {
+	case r.isCausedByFullDisk(err):
+		r.containerStale = true // cleaning up may have failed too
+		r.awaitDiskSpace(in, "create", err)
 	case errors.Is(err, runtime.ErrNotFound):
 		r.handleMissingImage(in, err)
 	case errors.Is(err, runtime.ErrInsecure):
@@ -208,10 +218,17 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 		return nil
 	}
 
+	if err := r.beginStart(); err != nil {
+		return err
+	}
+
 	process, err := a.cfg.Runtime.Start(actionCtx, r.run)
 	if err != nil {
 		r.handleStartError(in, err)
-		return nil
+		if runtime.IsUnavailable(err) {
+			return nil // the process may have started anyway
+		}
+		return r.cancelStart()
 	}
 
 	a.count(&a.stats.Starts)
@@ -239,6 +256,11 @@ func (r *runner) handleStartError(in input, err error) {
 	r.containerStale = true
 	if runtime.IsUnavailable(err) || errors.Is(err, runtime.ErrNotFound) {
 		r.retryLater("start", err)
+		return
+	}
+	if r.isCausedByFullDisk(err) {
+		r.progress.startRefused = true
+		r.awaitDiskSpace(in, "start", err)
 		return
 	}
 	r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStartFailed,

@@ -110,7 +110,7 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 			permanent: model.CodeOf(err) == model.CodeNotFound || errors.Is(err, uploads.ErrMismatch),
 			message:   "can't fetch the uploaded files from any server",
 		}
-	case errors.Is(err, runtime.ErrNoSpace): // the run's own volume is full
+	case errors.Is(err, runtime.ErrTooLarge): // the run's own volume is full
 		return &failure{
 			err:       err,
 			reason:    reasonUploadFailed,

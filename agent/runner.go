@@ -270,6 +270,7 @@ func (r *runner) setContainer(c *runtime.Container) {
 		p.exitWatched = false
 		p.stop = stopProgress{}
 		p.guard.killedBeforeStart = false
+		p.startRefused = false
 		p.gangReached = false
 	} else {
 		state = c.State

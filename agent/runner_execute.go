@@ -47,6 +47,8 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		return r.startContainer(ctx, actionCtx, in)
 
 	// Look after the running container.
+	case doRecoverStart:
+		return r.recoverStart(in)
 	case doAdopt:
 		return r.adoptContainer(ctx, in)
 	case doQueryGuard:

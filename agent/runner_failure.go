@@ -27,8 +27,14 @@ func (f *failure) withAdvice(text string) string {
 }
 
 // failOrRetry schedules a retry of action. If the failure is permanent, or has gone on for startTimeout, it instead
-// fails the run by setting its final report, progress.end.
+// fails the run by setting its final report, progress.end. A run never fails because the node's disk is full.
 func (r *runner) failOrRetry(in input, action string, f *failure) {
+	if !f.permanent && r.isCausedByFullDisk(f.err) {
+		r.awaitDiskSpace(in, action, fmt.Errorf("%s: %w", f.message, f.err))
+		return
+	}
+
+	r.progress.awaitsDiskSpace = false
 	now := r.agent.cfg.Boottime()
 
 	// Start the clock at the first failure. Time spent offline doesn't count, so restart it while the node is offline.
@@ -52,11 +58,9 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 		r.reportDelay(in, f.reason, f.withAdvice(text))
 		r.retryLater(action, f.err)
 
-		// On a full disk, free up space by deleting the images and caches that no run is using.
+		// Something that's too large may fit once the unused images and caches are gone.
 		if errors.Is(f.err, runtime.ErrNoSpace) {
-			r.agent.collector.RemoveImages()
-			r.agent.caches.EvictAll()
-			r.progress.retryAt = now + noSpaceDelay
+			r.makeDiskSpace()
 		}
 	}
 }
@@ -64,6 +68,7 @@ func (r *runner) failOrRetry(in input, action string, f *failure) {
 func (r *runner) resetFailures() {
 	r.failures = 0
 	r.failingSince = 0
+	r.progress.awaitsDiskSpace = false
 }
 
 // couldBeHostFault reports whether the host may be at fault, in which case other runs would fail the same way.

@@ -53,7 +53,8 @@ const (
 	doAnnounceStart    verb = "announce-start" // report the run as starting
 	doSetDeadline      verb = "set-deadline"   // send the deadline to the guard
 	doStart            verb = "start"
-	doAdopt            verb = "adopt" // start watching a container that's already running
+	doRecoverStart     verb = "recover-start" // record a start whose outcome the agent didn't see
+	doAdopt            verb = "adopt"         // start watching a container that's already running
 	doQueryGuard       verb = "query-guard"
 	doWriteNotice      verb = "write-notice" // update the container's warnings and SSH keys
 	doExpire           verb = "expire"       // decide to stop the run because it has reached its deadline
@@ -104,6 +105,8 @@ func step(in input) action {
 	switch {
 	case in.assignment == nil && in.container == nil:
 		return stepCleanUp(in)
+	case in.hasUnrecordedStart():
+		return stepUnrecordedStart(in)
 	case in.assignment == nil:
 		return stepOrphan(in)
 	case in.hasDisplacedContainer(): // the container predates a cluster restore, and the run was placed again since

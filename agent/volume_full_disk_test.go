@@ -25,8 +25,10 @@ func TestFullDiskFreezesContainers(t *testing.T) {
 		c := h.cluster
 		d := h.startRun(t, nil)
 		c.place("run-2", command("ignore-term"), uuid(1))
-		c.place("run-3", all(command("ignore-term"), maxDuration(time.Minute)))
+		c.setGrants(true)
+		c.place("run-3", all(command("ignore-term"), withLease(time.Minute)))
 		waitIdle()
+		c.setGrants(false)
 		check := func(mib int64, ready bool, frozen ...string) {
 			t.Helper()
 			free.Store(mib)
@@ -49,7 +51,7 @@ func TestFullDiskFreezesContainers(t *testing.T) {
 			t.Errorf("CheckRunning of a frozen container: %v", err)
 		}
 		advance(40 * time.Second) // of 60, the last 30 are the grace
-		c.checkPhase(t, "run-3", model.PhaseStopping, "max_duration")
+		c.checkPhase(t, "run-3", model.PhaseStopping, "lease_expired")
 		check(1023, false, "run-1", "run-2")
 		c.stop("run-2", "user_request")
 		check(1023, false, "run-1")

@@ -3,8 +3,8 @@ package model
 import "time"
 
 // A run's startup is the time from when it's assigned to a node until its process starts. The run already holds its
-// GPUs while it pulls its image, unpacks its uploaded files and inputs, or waits for the other containers in its job. A
-// user could slow down any of these steps on purpose, so startup time is both charged and limited.
+// GPUs while it pulls its image, or unpacks its uploaded files and inputs. A user could slow down these steps on
+// purpose, so their time is both charged and limited, also for the other containers in the job. Any other wait is free.
 const (
 	// FreeStartupTime is how much of a startup isn't charged.
 	FreeStartupTime = time.Minute

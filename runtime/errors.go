@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"berth/runtime/imagearchive"
 )
@@ -26,6 +27,9 @@ var (
 	ErrInvalid = imagearchive.ErrInvalid
 	// ErrNoSpace means that the host's disk doesn't have enough space.
 	ErrNoSpace = errors.New("no space left")
+	// ErrTooLarge is an ErrNoSpace that isn't caused by a full disk on the host. The image, volume or upload exceeds a
+	// limit, or is too large for a disk that otherwise has space.
+	ErrTooLarge = fmt.Errorf("%w", ErrNoSpace)
 	// ErrUnavailable means that the container runtime isn't responding.
 	ErrUnavailable = errors.New("runtime unavailable")
 	// ErrDenied means that the registry rejected the credentials or denied access to the image, or that this host's

@@ -21,6 +21,13 @@ type Lifecycle struct {
 	BootID string `json:"boot_id"`
 	// StartedMS is when the process started, or zero if it hasn't yet.
 	StartedMS int64 `json:"started_ms,omitempty"`
+	// StartingMS is when the runtime was told to start the process. It's zero again once the outcome is known.
+	StartingMS int64 `json:"starting_ms,omitempty"`
+	// Origin is the wall clock time from which LivedMS counts, for use after a reboot. It's zero unless the process may
+	// be running.
+	Origin time.Time `json:"origin,omitzero"`
+	// FrozenMS is how long the process has been frozen because the node's disk was full.
+	FrozenMS int64 `json:"frozen_ms,omitempty"`
 	// LivedMS is how long the process is known to have run.
 	LivedMS int64 `json:"lived_ms,omitempty"`
 	// Unused is how much of LivedMS the run spent on idle or broken GPUs.

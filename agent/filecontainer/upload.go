@@ -19,7 +19,7 @@ const signalExitCode = 128
 // Unpack extracts an archive of uploaded files into the data directory of the run that a describes, which is about to
 // start. The archive is untrusted, so it's extracted in a temporary container. The caller must have locked the disk.
 //
-// It returns runtime.ErrNoSpace if the files don't fit on the disk, and runtime.ErrInvalid if retrying won't help.
+// It returns runtime.ErrTooLarge if the files don't fit on the disk, and runtime.ErrInvalid if retrying won't help.
 // If CloseAll interrupts it, Unpack returns the error that was passed to CloseAll.
 func (s *Server) Unpack(
 	ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader,
@@ -89,7 +89,7 @@ func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string,
 	case code > signalExitCode: // for example, the container was killed from outside
 		return fmt.Errorf("berth-helper was killed by signal %d", code-signalExitCode)
 	case code == process.HelperExitNoSpace:
-		return fmt.Errorf("%.500s: %w", stderr.String(), runtime.ErrNoSpace)
+		return fmt.Errorf("%.500s: %w", stderr.String(), runtime.ErrTooLarge)
 	}
 	return fmt.Errorf("%w: %.500s", runtime.ErrInvalid, strings.TrimSpace(stderr.String()))
 }

@@ -154,7 +154,7 @@ func (s *Store) pullForMember(
 	defer slots.Release(1)
 
 	if count := len(s.known()); count >= maxImages {
-		return runtime.Image{}, fmt.Errorf("%w: node has %d images (max %d)", runtime.ErrNoSpace, count, maxImages)
+		return runtime.Image{}, fmt.Errorf("%w: node has %d images (max %d)", runtime.ErrTooLarge, count, maxImages)
 	}
 	return s.pull(ctx, source, progress)
 }

@@ -40,11 +40,18 @@ func (m *leaseManager) chargeAll(ctx context.Context, now time.Duration) error {
 
 // charge charges the runs on the given nodes, up to each node's latest heartbeat.
 func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
-	var uncharged []model.RunLifetime
+	view := m.cluster.View()
+	var beats []model.Heartbeat
 	for _, node := range nodes {
 		if latest, ok := m.heartbeats.latest(node); ok {
-			uncharged = append(uncharged, m.cluster.View().UnchargedRuns(latest.beat)...)
+			beats = append(beats, latest.beat)
 		}
+	}
+
+	startups := slowestStartups(view, beats)
+	var uncharged []model.RunLifetime
+	for _, beat := range beats {
+		uncharged = append(uncharged, view.UnchargedRuns(withGangStartups(view, beat, startups))...)
 	}
 
 	for runs := range slices.Chunk(uncharged, maxChargesPerEntry) {
@@ -53,4 +60,45 @@ func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
 		}
 	}
 	return nil
+}
+
+// slowestStartups returns the longest charged startup time among each gang's active ranks, in ms, keyed by gang. A gang
+// is a job whose runs, called ranks, start together.
+func slowestStartups(view state.View, beats []model.Heartbeat) map[string]int64 {
+	slowest := map[string]int64{}
+	for _, beat := range beats {
+		for _, r := range beat.Runs {
+			if r.Unused.StartupMS <= 0 {
+				continue
+			}
+			if run := view.Run(r.Run); run != nil && run.Group != "" && run.Node == beat.Node && run.Phase.IsActive() {
+				slowest[run.Group] = max(slowest[run.Group], r.Unused.StartupMS)
+			}
+		}
+	}
+	return slowest
+}
+
+// withGangStartups returns a heartbeat in which every rank that's ready has the startup time of its gang's slowest
+// rank. A node doesn't count the wait for other ranks, because it can't tell what delays them. So a gang pays for all
+// of its GPUs while one rank pulls a slow image, and for none while that rank waits for its node.
+func withGangStartups(view state.View, beat model.Heartbeat, slowest map[string]int64) model.Heartbeat {
+	if len(slowest) == 0 {
+		return beat
+	}
+
+	beat.Runs = slices.Clone(beat.Runs)
+	for i := range beat.Runs {
+		r := &beat.Runs[i]
+		run := view.Run(r.Run)
+		if run == nil {
+			continue
+		}
+
+		waitsForGang := run.Reason == model.ReasonWaitingForGang || run.Reason == model.ReasonGangConnected
+		if waitsForGang || r.LivedMS > 0 {
+			r.Unused.StartupMS = max(r.Unused.StartupMS, slowest[run.Group])
+		}
+	}
+	return beat
 }

@@ -75,7 +75,7 @@ func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
 
 	if sizeMiB > total/mebibyte {
 		return fmt.Errorf("volume needs %s, but the disk at %s is only %s: %w",
-			words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrNoSpace)
+			words.Size(sizeMiB), v.dir, words.Bytes(total), runtime.ErrTooLarge)
 	}
 	if free/mebibyte < v.reserveMiB {
 		return fmt.Errorf("%s has only %s free (minimum %s): %w",

@@ -233,8 +233,13 @@ func (m *diskSpace) check(incoming int64) error {
 
 		free := freeBytes(&stat)
 		if free-incoming < disk.keepFree {
+			// If a tenth of the disk was available to the image, it's the image that's too large.
+			cause := runtime.ErrNoSpace
+			if total := int64(stat.Blocks) * stat.Bsize; disk.freeAtStart-disk.keepFree > total/10 {
+				cause = runtime.ErrTooLarge
+			}
 			return message.Errorf("%w: %s has %s free (minimum %s)",
-				runtime.ErrNoSpace, disk.path, words.Bytes(free), words.Bytes(disk.keepFree)).
+				cause, disk.path, words.Bytes(free), words.Bytes(disk.keepFree)).
 				Advise("Free up disk space, or remove images: `berth image rm IMAGE`")
 		}
 		if stat.Ffree < disk.keepInodes {

@@ -79,14 +79,14 @@ func memberLimit(scope string, quota int64, stored, added []images.Image) (Limit
 	count, used := sumImages(stored, added, func(i images.Image) bool { return chargedScope(i) == scope })
 	const advice = "Remove images with `berth image rm IMAGE`, or ask a workspace admin to import this one"
 	errFull := message.Errorf("%w: per-member limit reached (%s per node, set by images.member_gib)",
-		runtime.ErrNoSpace, words.Bytes(quota)).Advise(advice)
+		runtime.ErrTooLarge, words.Bytes(quota)).Advise(advice)
 
 	switch {
 	case used >= quota:
 		return Limit{}, errFull
 	case count+len(added) > maxMemberImages:
 		return Limit{}, message.Errorf("%w: per-member limit reached (%d images per node)",
-			runtime.ErrNoSpace, maxMemberImages).Advise(advice)
+			runtime.ErrTooLarge, maxMemberImages).Advise(advice)
 	}
 	return Limit{Bytes: quota - used, Err: errFull}, nil
 }
@@ -96,20 +96,20 @@ func (s *Store) workspaceLimit(workspace string, stored, added []images.Image) (
 	quota := s.policy.Load().MaxWorkspaceBytes
 	count, used := sumImages(stored, added, func(i images.Image) bool { return oci.WorkspaceOf(i.Name) == workspace })
 	errFull := message.Errorf("%w: workspace image storage limit reached (%s per node, set by images.workspace_gib)",
-		runtime.ErrNoSpace, words.Bytes(quota)).Advise("To remove an image: `berth image rm IMAGE`")
+		runtime.ErrTooLarge, words.Bytes(quota)).Advise("To remove an image: `berth image rm IMAGE`")
 
 	switch {
 	case quota == 0:
 		return Limit{}, message.Errorf("%w: image imports by members are disabled (images.workspace_gib is 0)",
-			runtime.ErrNoSpace).Advise("Ask a cluster admin to import the image")
+			runtime.ErrTooLarge).Advise("Ask a cluster admin to import the image")
 	case used >= quota:
 		return Limit{}, errFull
 	case count+len(added) > maxWorkspaceImages:
 		return Limit{}, message.Errorf("%w: workspace has %s on this node (max %d)",
-			runtime.ErrNoSpace, words.Count(count, "image"), maxWorkspaceImages).
+			runtime.ErrTooLarge, words.Count(count, "image"), maxWorkspaceImages).
 			Advise("To remove one: `berth image rm IMAGE`")
 	case len(stored)+len(added) > s.MaxAllWorkspaceImages:
-		return Limit{}, message.Errorf("%w: %w (%d)", runtime.ErrNoSpace, errManyImages, s.MaxAllWorkspaceImages).
+		return Limit{}, message.Errorf("%w: %w (%d)", runtime.ErrTooLarge, errManyImages, s.MaxAllWorkspaceImages).
 			Advise("To remove one: `berth image rm IMAGE`")
 	}
 	return Limit{Bytes: quota - used, Err: errFull}, nil

@@ -1,0 +1,100 @@
+package simrack
+
+import (
+	"testing"
+	"time"
+
+	"berth/model"
+	"berth/runtime"
+)
+
+// centPerSecond is an hourly price, in USD, that makes a run's cost easy to compare with a time.
+const centPerSecond = "36"
+
+// checkPaidFor checks that the latest run of an instance has cost a cent for each second of want.
+func checkPaidFor(t *testing.T, r *Rack, name string, want, tolerance time.Duration) {
+	t.Helper()
+	run, err := r.Hosts[0].LatestRun(t.Context(), name)
+	r.Must(err)
+	if paid := time.Duration(run.Cost) * time.Second / 10_000; (paid - want).Abs() > tolerance {
+		t.Errorf("%s has paid for %s, want %s", name, paid, want)
+	}
+}
+
+// Work that started without a price pays from the first price on, even if its node is cut off just then.
+func TestFirstPriceAppliesToRunningWork(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		names := map[*Host]string{}
+		for _, name := range []string{"a", "b"} {
+			submit(server.User, name, "--gpus", "2", "--", "sleep", "infinity")
+			_, host := server.AwaitRunning(name, 1)
+			names[host] = name
+		}
+		server.Berth("workspace", "set", "default", "--daily-budget", "1000")
+		r.CutOff(worker)
+		time.Sleep(151 * time.Second)
+
+		server.Berth("admin", "price", "set", "gpu", "a100", "18")
+		pricedAt := time.Now()
+		time.Sleep(2 * time.Minute)
+		r.Net.Heal()
+		time.Sleep(time.Minute)
+
+		for _, name := range names {
+			server.AwaitRunning(name, 1)
+			server.Await(`Paid until`, "get", name)
+			server.Berth("stop", name)
+			checkPaidFor(t, r, name, time.Since(pricedAt), 500*time.Millisecond)
+		}
+	})
+}
+
+// Once running work has a price, its budget warns it and stops it.
+func TestFirstPriceIsLimitedByBudgets(t *testing.T) {
+	for budget, command := range map[string][]string{
+		"workspace": {"workspace", "set", "default", "--daily-budget", "3"},
+		"job":       {"set", "early", "--budget", "3"},
+	} {
+		t.Run(budget, func(t *testing.T) {
+			Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+				server := r.Hosts[0]
+				submit(server.User, "early", "--gpus", "1", "--", "sleep", "infinity")
+				server.AwaitRunning("early", 1)
+				server.Berth(command...)
+				time.Sleep(time.Minute)
+
+				server.Berth("admin", "price", "set", "gpu", "a100", centPerSecond)
+				time.Sleep(4 * time.Minute)
+				server.AwaitRunning("early", 1)
+				server.Await(`will stop`, "get", "early")
+
+				// SIGTERM comes one grace period before the money runs out.
+				time.Sleep(2 * time.Minute)
+				server.Await(`prepaid time ran out`, "get", "early")
+				checkPaidFor(t, r, "early", 285*time.Second, 16*time.Second)
+			})
+		})
+	}
+}
+
+// No rank of a gang pays while one of them waits for its node's disk.
+func TestGangWaitsForDiskSpaceForFree(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server, worker := r.Hosts[0], r.Hosts[1]
+		server.Berth("admin", "price", "set", "gpu", "a100", "18")
+		for range 8 {
+			worker.Containers.FailNext("Create", runtime.ErrNoSpace)
+		}
+		submit(server.User, "train", "--gang", "2", "--gpus", "2", "--", "sleep", "infinity")
+		time.Sleep(3*time.Minute + 30*time.Second)
+		server.Await(`waiting for disk space on node `+worker.Name, "get", "train")
+
+		for _, name := range []string{"train-0", "train-1"} {
+			run, _ := server.AwaitRunning(name, 1)
+			if run.Unused != (model.UnusedTime{}) || run.ChargedMS > 10_000 {
+				t.Errorf("%s is charged for %d ms: %+v", name, run.ChargedMS, run.Unused)
+			}
+		}
+	})
+}
