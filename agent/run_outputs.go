@@ -24,9 +24,8 @@ import (
 // The root layer is the part of a volume that holds the changes to the image's files. See runtime/outputs/DESIGN.md.
 
 // releaseOutputs deals with the outputs of an earlier run on the volume mounted at dir, before a new container can
-// change them. It reports whether the new container needs the existing root layer, which is the case if an earlier
-// attempt of the same job saved its work there.
-func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bool) {
+// change them.
+func (p *preparer) releaseOutputs(ctx context.Context, dir string) {
 	run := p.assignment
 
 	var err error
@@ -37,9 +36,8 @@ func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bo
 		err = outputs.Reset(dir)
 	case run.Attempt > 1 || p.restarting:
 		// The same job continues. Remove the links, so that deleting an output frees its space.
-		needsRoot = outputs.NeedsRootLayer(dir)
 		keptRootImage := "" // stays empty if the container gets a new root layer
-		if needsRoot && !run.Spec.FreshRoot {
+		if !run.Spec.FreshRoot {
 			keptRootImage = run.Spec.ImageDigest
 		}
 		err = outputs.Unlink(ctx, dir, keptRootImage)
@@ -47,7 +45,6 @@ func (p *preparer) releaseOutputs(ctx context.Context, dir string) (needsRoot bo
 	if err != nil {
 		p.agent.warn("failed to release the previous run's outputs", err, "run", p.run)
 	}
-	return needsRoot
 }
 
 // beginOutputs records where a job writes, just before its container starts. If that fails, the job must not start: it
@@ -120,14 +117,21 @@ func (a *Agent) linkOutputs(ctx context.Context, id, dir string) (warning string
 	if err != nil {
 		a.warn("failed to add the job's outputs to its results", err, "volume", id)
 	}
-	if outcome == nil {
+	if outcome == nil && !wasPending {
 		return ""
 	}
+
+	// Report after every attempt, so that the cluster doesn't go on believing that the job has made no files.
+	if outcome == nil {
+		outcome = &outputs.Outcome{}
+	}
+	hasNoFiles := err == nil && outputs.HasNoFiles(ctx, dir)
 
 	a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Outputs: &model.Outputs{
 		HasCollected: outcome.HasCollected,
 		LeftOut:      outcome.LeftOut,
 		IsIncomplete: outcome.Incomplete,
+		HasNoFiles:   hasNoFiles,
 	}}}})
 	if !wasPending {
 		return ""

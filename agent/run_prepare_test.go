@@ -124,14 +124,15 @@ func TestResultsDir(t *testing.T) {
 	}
 }
 
-// TestRootOfARun: jobs start with the files of the image, instances only if their user asks for it.
+// TestRootOfARun: jobs and instances start with the files of the image only if their user asks for it.
 func TestRootOfARun(t *testing.T) {
 	for _, test := range []struct {
 		kind  model.RunKind
 		fresh bool
 		want  runtime.RootPolicy
 	}{
-		{model.KindInteractive, false, runtime.RootKeep}, {model.KindInteractive, true, runtime.RootSetAside}, {model.KindJob, false, runtime.RootDelete},
+		{model.KindInteractive, false, runtime.RootKeep}, {model.KindInteractive, true, runtime.RootSetAside},
+		{model.KindJob, false, runtime.RootKeep}, {model.KindJob, true, runtime.RootSetAside},
 	} {
 		a := &model.Assignment{Kind: test.kind, Spec: model.RunSpec{FreshRoot: test.fresh}}
 		if got := containerspec.New("c", "i", "", a, &containerspec.Resources{}).Root; got != test.want {

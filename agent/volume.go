@@ -126,7 +126,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		p.agent.warn("failed to save volume owner", err, "volume", a.Volume.ID)
 	}
 
-	resources.HasOutputsInRoot = p.releaseOutputs(ctx, dir)
+	p.releaseOutputs(ctx, dir)
 
 	resources.Disk = dir
 	results, err := makeUserDir(resultsDir(dir), user)

@@ -36,6 +36,10 @@ type Cluster struct {
 
 	OfflineLimitSeconds int64 `json:"offline_limit_seconds,omitempty" cbor:"850,keyasint,omitempty" doc:"how long a job whose cost is set aside in a budget keeps running on an unreachable node, where the kill switch can't stop it (default: 24h)"`
 
+	// KeepsWork is set if the cluster no longer deletes users' files by default. A new cluster has it from the start,
+	// and an older one gets it from state.LiftRetention.
+	KeepsWork bool `json:"-" cbor:"216,keyasint,omitempty" since:"2"`
+
 	BackupSettings `cbor:"650,keyasint,omitzero"`
 	Recovery       Recovery `json:"-" cbor:"710,keyasint,omitzero"`
 }

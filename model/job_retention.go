@@ -11,8 +11,8 @@ type Retention struct {
 	Value int           `json:"value" cbor:"2,keyasint"`
 }
 
-// DefaultRetentionDays is how long a new workspace keeps finished jobs.
-const DefaultRetentionDays = 90
+// DefaultRetention is how long a new workspace keeps logs, and the finished jobs that made no files.
+var DefaultRetention = Retention{Unit: RetentionDays, Value: 90}
 
 // MaxRetentionDays limits both a workspace's retention and the number of days in a storage policy.
 const MaxRetentionDays = 3650
@@ -61,7 +61,7 @@ func (r Retention) WarningTime() time.Duration { return min(7*24*time.Hour, r.Du
 // jobs and for all other instances.
 type Expiry struct {
 	EndedAt   time.Time `json:"ended_at,omitzero" cbor:"1,keyasint,omitzero" doc:"when the whole job, gang or array finished"`
-	ExpiresAt time.Time `json:"expires_at,omitzero" cbor:"2,keyasint,omitzero" doc:"when the finished job and its files will be deleted; omitted if keep or to_be_deleted_at is set"`
+	ExpiresAt time.Time `json:"expires_at,omitzero" cbor:"2,keyasint,omitzero" doc:"when the finished job and its files will be deleted; omitted if the job is kept until someone deletes it, or to_be_deleted_at is set"`
 	// WarnAt is when the owner must be warned. It's reset to zero once they have been.
 	WarnAt time.Time `json:"-" cbor:"3,keyasint,omitzero"`
 }

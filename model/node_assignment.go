@@ -136,13 +136,13 @@ type NodeInstructions struct {
 	Caches CacheInstructions `json:"caches,omitzero"`
 }
 
-// TrimInstruction frees up space on the volume of a finished array task. The node deletes the task's changes to the
-// container's root file system, because a job's next attempt starts from the original image anyway.
+// TrimInstruction frees up space on the volume of a finished array task. The node deletes what DeletesData gives up, and
+// reports whether the volume is empty.
 type TrimInstruction struct {
 	Volume string `json:"volume"`
 	// Index is the log index at which the task ended.
 	Index uint64 `json:"index"`
-	// DeletesData tells the node to delete the data directory too, leaving only the results.
+	// DeletesData tells the node to delete everything but the results.
 	DeletesData bool `json:"deletes_data,omitempty"`
 }
 

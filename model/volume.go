@@ -84,6 +84,8 @@ type Outputs struct {
 	// IsIncomplete is set if the user may want the outputs in LeftOut, and hasn't given them up by choosing other
 	// results.
 	IsIncomplete bool `json:"is_incomplete,omitempty" cbor:"3,keyasint,omitempty"`
+	// HasNoFiles is set if the node has searched the whole volume, and found no file that the job made.
+	HasNoFiles bool `json:"has_no_files,omitempty" cbor:"216,keyasint,omitempty" since:"2"`
 }
 
 // FileID returns the ID by which the node knows the volume. It changes with each move.

@@ -122,9 +122,6 @@ const (
 	RootKeep RootPolicy = iota
 	// RootSetAside starts with the image's files, and sets all changes aside.
 	RootSetAside
-	// RootDelete starts with the image's files. It deletes changes made by containers that also had this policy, and
-	// sets any other changes aside.
-	RootDelete
 	// RootInspect never moves or deletes changes. If they were made on top of a different image, the root filesystem is
 	// read-only and contains only the changes, and the container runs as the user of the earlier image.
 	RootInspect
@@ -157,8 +154,6 @@ const (
 	LayerWork  = "work"  // used by overlayfs
 	LayerImage = "image" // the chain ID of the image's layers
 	LayerUser  = "user"  // the image's user, as "UID:GID HOME"
-	// LayerDisposable exists if only containers with RootDelete have run on the layer.
-	LayerDisposable = "disposable"
 )
 
 // Limits are a container's resource limits.

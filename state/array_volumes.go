@@ -9,8 +9,8 @@ import (
 )
 
 // A finished array task has no row in the instances table. Its volume is detached and kept until the array is deleted,
-// and is reattached if the task starts again. To save disk space in the meantime, the node "trims" the volume by
-// deleting the task's changes to the image's files.
+// and is reattached if the task starts again. When the task finishes, the node "trims" the volume: it deletes what the
+// storage policy gives up, and reports whether any files are left.
 //
 // Volume.AwaitsMember marks a detached volume that its task (a member of the array) will reuse.
 

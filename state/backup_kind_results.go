@@ -146,6 +146,7 @@ func (c *OutdateBackups) apply(t *entryTx) error {
 		updated.IdleSince = t.at
 		t.volumes.put(&updated)
 	}
+	t.volumes.forgetEmpty(c.Volume)
 	t.outdateResults(c.Volume)
 	return nil
 }

@@ -34,7 +34,8 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 	}
 
 	// Deleting a finished job must not make its data last longer than it would have anyway.
-	willExpire := !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job))
+	filesExpire := !t.workspace(v.Workspace).KeepsJobFiles
+	willExpire := filesExpire && !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job))
 	if willExpire {
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
 	}

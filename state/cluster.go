@@ -30,6 +30,9 @@ type InitCluster struct {
 
 	AutoAccept model.AutoAccept `cbor:"5,keyasint,omitempty"`
 	Version    uint64           `cbor:"480,keyasint,omitempty"` // initial cluster version, which defaults to 1
+
+	// KeepsWork sets model.Cluster.KeepsWork. FitToVersion fills it in.
+	KeepsWork bool `cbor:"216,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *InitCluster) apply(t *entryTx) error {
@@ -47,6 +50,7 @@ func (c *InitCluster) apply(t *entryTx) error {
 		AutoAccept:  c.AutoAccept,
 		Incarnation: 1,
 		Version:     max(c.Version, 1),
+		KeepsWork:   c.KeepsWork,
 		CreatedAt:   t.at,
 		ModifyIndex: t.index,
 	})

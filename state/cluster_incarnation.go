@@ -45,6 +45,7 @@ func (t restorer) startIncarnation(number uint64) {
 	}
 
 	t.books().ResetDeadlines()   // reissues the leases
+	t.volumes.forgetAllEmpty()   // a job may have run again, and made files, in a lost entry
 	t.retention.repeatWarnings() // a user may have answered a deletion warning in a lost entry
 	t.forgetMoves()              // a volume move may have finished in a lost entry
 

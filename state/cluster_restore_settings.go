@@ -79,6 +79,9 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		workspaces.Put(t, new(w))
 	}
 
+	if current.KeepsJobFiles && !w.KeepsJobFiles {
+		t.retention.keepJobFiles(&w)
+	}
 	if current.Retention.Duration() > w.Retention.Duration() {
 		w.Retention = current.Retention
 		w.ModifyIndex = t.index

@@ -132,8 +132,10 @@ func (v View) nextUpgradeStep(version uint64) string {
 func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	cluster := v.Cluster()
 	if cluster == nil {
-		if _, isFirst := cmd.(*InitCluster); isFirst {
-			return cmd, by, nil
+		if first, isFirst := cmd.(*InitCluster); isFirst {
+			fitted := *first
+			fitted.KeepsWork = first.Version >= new(LiftRetention).SinceVersion()
+			return &fitted, by, nil
 		}
 		cluster = &model.Cluster{Version: 1} // until the cluster is initialized, allow only the oldest version
 	}

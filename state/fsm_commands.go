@@ -139,6 +139,7 @@ var commandKinds = map[Type]commandKind{
 	210: forAll(&TransferInstance{}),
 	211: forAll(&TransferVolumeOwnership{}),
 	215: forAll(&PruneJobs{}),
+	216: forSystem(&LiftRetention{}),
 
 	220: forAll(&AddTarget{}),
 	221: forAll(&RemoveTarget{}),

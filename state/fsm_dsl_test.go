@@ -508,8 +508,12 @@ func (w *world) buildReport(l *line) Command {
 			}
 		}
 	}
-	for _, v := range l.all("volume") { // ID:made, ID:gone, ID:idle/MIB, or ID: and why the volume can't be deleted yet
+	for _, v := range l.all("volume") { // ID:made, ID:gone, ID:idle/MIB, ID:files, ID:no-files, or ID: and why the volume can't be deleted yet
 		id, what, _ := strings.Cut(v, ":")
+		if what == "no-files" || what == "files" {
+			r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Outputs: &model.Outputs{HasNoFiles: what == "no-files"}})
+			continue
+		}
 		rep := model.VolumeReport{ID: id, OnDisk: what == "made", Deleted: what == "gone"}
 		if _, err := fmt.Sscanf(what, "idle/%d", &rep.IdleMiB); err == nil {
 			rep.OnDisk = true

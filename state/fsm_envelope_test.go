@@ -277,6 +277,7 @@ func sampleCommands() []Command {
 		&UpdateCluster{BackupIntervalSeconds: new(int64(600)), Bucket: &model.Bucket{URL: "https://s3.example/b", AccessKey: "a"}, TrustsWorkerDisks: new(true)},
 		&UpdateBackups{Subjects: []model.Subject{LogOf("r1")}},
 		&OutdateBackups{Volume: "v1"},
+		&LiftRetention{},
 		&UpdateWorkspace{ID: "w1", Limits: model.LimitChanges{MaxDuration: some(int64(28800)), IdleTimeout: some(int64(7200))}},
 		&UpdateInstance{ID: "i1", MaxParallel: ptr(4)},
 		&UpdateReservation{ID: "v1", Workspace: "w1", User: new("anna"), GPUCount: new(8), From: unixMicro(1e15), StartsNow: true, Until: unixMicro(2e15), Seconds: 60},

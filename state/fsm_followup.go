@@ -94,6 +94,8 @@ func (t *entryTx) noteWrite(table memdb.AnyTable, oldRow, newRow any) {
 		t.instances.noteInstance(before, after)                   // staleGangs, unfundedJobs and staleArrays
 		t.noteImageUse(neededDigest(before), neededDigest(after)) // staleImages
 		t.retention.noteInstance(cmp.Or(after, before))           // staleJobs
+	case volumes:
+		t.retention.noteVolume(rowAs[model.Volume](oldRow), rowAs[model.Volume](newRow)) // staleJobs
 	case backups:
 		before := rowAs[model.Backup](oldRow)
 		after := rowAs[model.Backup](newRow)

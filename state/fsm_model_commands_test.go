@@ -156,6 +156,7 @@ func (m *modelRun) cluster(t *rapid.T) {
 	name := one(t, []string{"shell", "mine", "Mine"}, "template")
 	cmd := one(t, []Command{
 		&InitCluster{ID: "c2", Workspace: "w9"}, &RaiseVersion{To: uint64(m.ids % (Version + 1))}, &DeleteTemplate{Name: name},
+		&LiftRetention{},
 		&PutTemplate{Template: model.Template{Name: name, Spec: model.Spec{Image: "i"}, Kind: model.KindJob}},
 		&InstallTemplates{Templates: []model.Template{{Name: name, Spec: model.Spec{Image: "j"}, Kind: model.KindJob}}},
 		&SetRegistry{Host: name + ".lab", Username: "me", Password: model.SealedSecret{Ciphertext: []byte{1}}}, &RemoveRegistry{Host: name + ".lab"},

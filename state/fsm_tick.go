@@ -61,17 +61,47 @@ func (v View) NextTickAt() (at time.Time) {
 	return at
 }
 
+// NextTick returns the Tick that the leader must propose next, and when. The time is zero if nothing is scheduled. now
+// is the leader's clock.
+//
+// A Tick follows the old default retention until the cluster has applied LiftRetention, which may have to wait for an
+// upgrade to finish. In the meantime, NextTick selects one timer at a time, so that it can leave out the one for jobs.
+func (v View) NextTick(now time.Time) (tick *Tick, at time.Time) {
+	if !v.hasOldDefaultRetention() {
+		return &Tick{}, v.NextTickAt()
+	}
+
+	tick = &Tick{}
+	for i, each := range new(entryTx).timers() {
+		due := each.dueAt(v)
+		if due.IsZero() || (!at.IsZero() && !due.Before(at)) {
+			continue
+		}
+		if each.expiresJobs && v.isOldDefaultDue(latestOf(due, now)) {
+			continue
+		}
+		tick.Part = i + 1
+		at = due
+	}
+	return tick, at
+}
+
 // timer is one kind of scheduled work.
 type timer struct {
 	// dueAt returns when work is next due, or the zero time if none is scheduled.
 	dueAt func(View) time.Time
 	// step does one piece of work, and reports whether any was due.
 	step func() bool
+	// expiresJobs is set on the timer that deletes finished jobs.
+	expiresJobs bool
 }
 
 // timers lists everything that a Tick does. Only the step functions use t, so callers that don't need them can use an
 // empty entryTx.
 func (t *entryTx) timers() []timer {
+	jobTimer := newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.tick)
+	jobTimer.expiresJobs = true
+
 	return []timer{
 		newTimer(t, firstDue(volumes, "due", volumeDueAt), t.volumes.tick),
 		newTimer(t, firstDue(runs, "due", runDueAt), t.runs.tick),
@@ -81,13 +111,13 @@ func (t *entryTx) timers() []timer {
 		// A run can fail on one node or GPU and then be restarted on another. This timer fires once the run has worked
 		// there long enough to prove that the original hardware was at fault.
 		newTimer(t, nextProof, t.runs.tickFailures),
-		{View.calendarDueAt, t.calendar.tick},
+		{dueAt: View.calendarDueAt, step: t.calendar.tick},
 		newTimer(t, firstDue(runs, "reclaimed", preemptionExpiresAt), t.runs.tickPreemption),
 		newTimer(t, nextFailover, t.runs.tickFailover),
 		newTimer(t, nextResume, t.volumes.resume),
 		newTimer(t, nextAbandonment, t.runs.tickAbandonment),
 		newTimer(t, firstDue(devices, "drain_due", drainDueAt), t.devices.tickDrains),
-		newTimer(t, firstDue(instances, "expiring", jobDueAt), t.retention.tick),
+		jobTimer,
 		newTimer(t, firstDue(nodes, "lost", lostNodeDueAt), t.nodes.removeLost),
 		newTimer(t, firstDue(imageNames, "due", setupImageDueAt), t.expireSetupImage),
 	}

@@ -13,8 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. The
-// job's model.Expiry tracks that in three stages:
+// A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. By
+// default, that only happens to jobs that made no files (see job_retention_default.go). The job's model.Expiry has
+// three stages:
 //
 //	not finished  the Expiry is zero
 //	finished      EndedAt is set, and so are WarnAt and ExpiresAt unless the job is exempt
@@ -56,7 +57,7 @@ func (t retentionRules) updateAll() {
 		job = t.volumes.discardFailedSetupVolume(job)
 
 		finishedAt := job.Since // when the job's current status began
-		if isExemptFromExpiry(job) {
+		if isExemptFromExpiry(job) || t.isKeptForFiles(job) {
 			t.put(job, model.Expiry{EndedAt: finishedAt})
 			continue
 		}

@@ -119,6 +119,10 @@ func oneClockHolds(_, v View, _ Command) error {
 		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
 		awaitsTransfer := strings.HasPrefix(job.Owner, model.FormerUserPrefix) && !job.IsSetup()
 		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !awaitsTransfer
+		if v.Workspace(job.Workspace).KeepsJobFiles && !job.IsSetup() {
+			// Only a job that is known to have no files may have a clock.
+			hasClock = hasClock && !job.ExpiresAt.IsZero() && hasOnlyEmptyVolumes(v, job)
+		}
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
 			hasClock && job.ExpiresAt.Sub(job.Since) < expectedRetention(v, job).Duration() {
 			return fmt.Errorf("I43: %s is %s since %s, and has the clock %+v", job.ID, job.Status, job.Since, job.Expiry)
@@ -133,4 +137,16 @@ func oneClockHolds(_, v View, _ Command) error {
 		}
 	}
 	return nil
+}
+
+// hasOnlyEmptyVolumes reports whether each volume of a job or its parts is being deleted, or is known to be empty.
+func hasOnlyEmptyVolumes(v View, job *model.Instance) bool {
+	for volume := range volumes.Scan(v, "id") {
+		inst := v.Instance(cmp.Or(volume.Job, volume.Instance))
+		belongs := inst != nil && inst.JobID() == job.ID && (volume.Job != "" || !volume.Detached)
+		if belongs && !volume.Purging && !volume.Outputs.HasNoFiles {
+			return false
+		}
+	}
+	return true
 }

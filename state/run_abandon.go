@@ -150,8 +150,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	return fate
 }
 
-// announceReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
-// retention period of those volumes.
+// announceReturned notifies the owners of the volumes that were set aside while node was unreachable. Those volumes are
+// kept until someone deletes them. Without Cluster.KeepsWork, their retention period starts instead.
 func (t volumeRules) announceReturned(node *model.Node) {
 	// The "lasting" index holds the volumes that don't expire with a job, which includes all that were set aside.
 	for v := range volumes.Scan(t, "lasting") {
@@ -161,6 +161,11 @@ func (t volumeRules) announceReturned(node *model.Node) {
 
 		returned := *v
 		returned.AwaitsNode = false
+		if t.cluster().KeepsWork {
+			// This is the only copy of what was written after the last backup, and nobody has asked to delete it.
+			returned.Policy = "retain"
+		}
+
 		fate := t.setPurgeTime(&returned)
 		text := fmt.Sprintf("node %s is back; the old volume of %s may have newer files. It %s. "+
 			"To open it: berth up NAME --volume %s", node.Name, returned.Name, fate, returned.ID)

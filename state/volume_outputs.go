@@ -18,6 +18,27 @@ func (t volumeRules) applyOutputs(node string, r *model.VolumeReport) {
 	t.put(&updated)
 }
 
+// forgetEmpty records that a volume may get files from now on, so its job must not expire for lack of them.
+func (t volumeRules) forgetEmpty(id string) {
+	v := volumes.Get(t, "id", id)
+	if v == nil || !v.Outputs.HasNoFiles {
+		return
+	}
+
+	updated := *v
+	updated.Outputs.HasNoFiles = false
+	t.put(&updated)
+}
+
+// forgetAllEmpty calls forgetEmpty for every volume.
+func (t volumeRules) forgetAllEmpty() {
+	for v := range volumes.Scan(t, "id") {
+		if v.Outputs.HasNoFiles {
+			t.forgetEmpty(v.ID)
+		}
+	}
+}
+
 // deletesData reports whether a node should delete the data directory, and keep only the results, when it frees space
 // on the volume of a finished array task. The "delete" storage policy asks for that. But the directory stays if it has
 // outputs that the user may want and that berth left out of the results (Outputs.IsIncomplete).

@@ -68,7 +68,8 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		Description:        c.Description,
 		Settings:           c.Settings,
 		Plan:               c.Plan,
-		Retention:          model.Retention{Unit: "days", Value: model.DefaultRetentionDays},
+		Retention:          model.DefaultRetention,
+		KeepsJobFiles:      t.cluster().KeepsWork && c.Retention == nil,
 		CreatedAt:          t.at,
 		UpdatedAt:          t.at,
 		ModifyIndex:        t.index,
@@ -191,6 +192,8 @@ type UpdateWorkspace struct {
 	// Pools replaces the workspace's whole list of pools. Only cluster admins can change it.
 	Pools                *[]string            `cbor:"530,keyasint,omitempty"`
 	DefaultResultsAccess *model.ResultsAccess `cbor:"490,keyasint,omitempty"`
+	// KeepsJobFiles exempts the jobs that made files from the retention period. If it's nil, a Retention turns it off.
+	KeepsJobFiles *bool `cbor:"216,keyasint,omitempty" since:"2"`
 }
 
 func (c *UpdateWorkspace) apply(t *entryTx) error {
@@ -245,6 +248,12 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 func (t workspaceRules) propagateUpdate(old, w *model.Workspace) {
 	if !slices.Equal(w.Pools, old.Pools) {
 		t.addNotice(describePoolChange(t, old, w))
+	}
+	if w.KeepsJobFiles && !old.KeepsJobFiles {
+		t.retention.stopTimers(w.ID)
+	}
+	if old.KeepsJobFiles && !w.KeepsJobFiles {
+		t.addNotice(t.retention.startTimers(w.ID))
 	}
 	if w.Retention.Duration() != old.Retention.Duration() {
 		// Apply the new retention period to the jobs that have already finished.
@@ -346,6 +355,10 @@ func (c *UpdateWorkspace) merge(w *model.Workspace) {
 	}
 	if c.Retention != nil {
 		w.Retention = *c.Retention
+		w.KeepsJobFiles = false // whoever chooses a period wants it to apply, even if it equals the default
+	}
+	if c.KeepsJobFiles != nil {
+		w.KeepsJobFiles = *c.KeepsJobFiles
 	}
 	if c.DefaultIdleTimeout != nil {
 		w.DefaultIdleTimeout = *c.DefaultIdleTimeout

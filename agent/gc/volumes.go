@@ -57,8 +57,8 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 var errVolumeInUse = errors.New("volume is in use")
 
 // trimVolumes trims the volumes of finished array tasks (the members of a job array) as instructed by the cluster, and
-// reports each one that's done. Trimming deletes the task's changes to the image's files, and also its data directory
-// if the instruction sets DeletesData. The task's results are always kept.
+// reports each one that's done. If the instruction sets DeletesData, trimming deletes everything but the task's
+// results. Otherwise it only finds out whether the volume is empty.
 //
 // reported holds each instruction's last error, or "" once the instruction has succeeded. It's updated in place.
 func (c *Collector) trimVolumes(
@@ -164,24 +164,23 @@ func (c *Collector) trimMounted(ctx context.Context, trim model.TrimInstruction,
 		return false, nil
 	}
 
-	// These three directories hold the task's changes to the image's files, both current and set aside.
-	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if trim.DeletesData {
-		// The data directory is layered over the files that were uploaded with the job. Delete the upload first, or
-		// files that the task deleted could reappear.
-		names = append(names, runtime.DiskUpload, runtime.DiskData)
-	}
-
-	for _, name := range names {
-		if err := tenantfiles.RemoveAll(ctx, top, name); err != nil {
-			return false, err
+		// The first three directories hold the task's changes to the image's files, both current and set aside. The
+		// data directory is layered over the files that were uploaded with the job. Delete the upload first, or files
+		// that the task deleted could reappear.
+		names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious, runtime.DiskUpload, runtime.DiskData}
+		for _, name := range names {
+			if err := tenantfiles.RemoveAll(ctx, top, name); err != nil {
+				return false, err
+			}
 		}
 	}
 
 	// The cluster deletes a volume that's reported as empty, so anything that can't be read counts as not empty.
 	_, err = root.Lstat(runtime.DiskUpload)
 	noUpload := errors.Is(err, fs.ErrNotExist)
-	return noUpload && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults), nil
+	noData := noUpload && isEmptyDir(root, runtime.DiskData) && isEmptyDir(root, runtime.DiskResults)
+	return noData && outputs.HasNoFiles(ctx, dir), nil
 }
 
 // isEmptyDir reports whether a directory is known to be empty or missing.

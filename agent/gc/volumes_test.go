@@ -14,7 +14,7 @@ import (
 	"berth/runtime/outputs"
 )
 
-// A trim follows no link of a member, keeps the results, deletes the data directory only as instructed, and can be repeated after a crash.
+// A trim follows no link of a member, keeps the results, deletes the other files only as instructed, and can be repeated after a crash.
 func TestTrimKeepsOnlyResults(t *testing.T) {
 	host := t.TempDir()
 	link := func(target string) *fstest.MapFile {
@@ -28,7 +28,7 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 	c, dir := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}}), filepath.Join(host, "v")
 	_, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v"}, dir)
-	if left, _ := os.ReadDir(dir); err != nil || len(left) != 2 || left[0].Name() != "data" {
+	if left, _ := os.ReadDir(dir); err != nil || len(left) != 4 || left[0].Name() != "data" {
 		t.Errorf("the volume has %v (%v)", left, err)
 	}
 	trim := model.TrimInstruction{Volume: "v", DeletesData: true}
@@ -45,6 +45,27 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	}
 	if empty, err := c.trimMounted(t.Context(), trim, dir); !empty || err != nil {
 		t.Errorf("a volume without results is empty: %v, %v", empty, err)
+	}
+}
+
+// A task that is started again must find what it has saved in its home directory.
+func TestTrimKeepsChangesToTheImage(t *testing.T) {
+	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}})
+	dir := t.TempDir()
+	if err := outputs.Begin(dir, outputs.Job{DataDir: "/workspace", WorkDir: "/workspace"}); err != nil {
+		t.Fatal(err)
+	}
+	const saved = "root/upper/root/.trainer/state"
+	if err := os.CopyFS(dir, fstest.MapFS{saved: {Data: []byte("step 7")}}); err != nil {
+		t.Fatal(err)
+	}
+
+	empty, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v"}, dir)
+	if empty || err != nil {
+		t.Errorf("the volume is empty: %v, %v", empty, err)
+	}
+	if _, err := os.Stat(filepath.Join(dir, saved)); err != nil {
+		t.Error(err)
 	}
 }
 

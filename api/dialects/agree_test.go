@@ -66,3 +66,22 @@ func contains(t *testing.T, a testResponse, want string) {
 		t.Errorf("%s (-want +got):\n%s", a.Body, diff)
 	}
 }
+
+// A client that sends back the workspace that it has read doesn't start the deletion of its jobs.
+func TestEchoedRetentionKeepsJobs(t *testing.T) {
+	r := newRig(t)
+	id := r.View().DefaultWorkspace().ID
+
+	for _, step := range []struct {
+		body  string
+		keeps bool
+	}{
+		{`{"name":"renamed","data_retention":{"unit":"days","value":90}}`, true},
+		{`{"data_retention":{"unit":"days","value":14}}`, false},
+	} {
+		decode[boltz.Workspace](t, r.request("POST", boltzBase+"/"+id, step.body), 200)
+		if got := r.View().Workspace(id).KeepsJobFiles; got != step.keeps {
+			t.Errorf("after %s, the workspace keeps jobs with files: %v", step.body, got)
+		}
+	}
+}

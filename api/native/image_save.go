@@ -54,7 +54,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		isArrayTask := inst.Array != ""
 		if isArrayTask {
 			return nil, model.Errorf(model.CodeConflict,
-				"can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
+				"can't save %s as an image: a task can only be saved while it's running", inst.Name)
 		}
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}

@@ -154,6 +154,11 @@ func changeInstance(
 
 func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Instance, error) {
 	start := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+		inArray := inst.JobArray != nil || inst.Array != ""
+		if in.FreshRoot && inArray && !in.FreshVolume {
+			return nil, model.Errorf(model.CodeConflict, "can't reset the root filesystem of %s: tasks don't support that", inst.Name).
+				Advise("To start with an empty volume: `berth start %s --fresh-volume`", inst.Name)
+		}
 		if in.FreshVolume {
 			if err := checkCodeExists(ctx, v, inst); err != nil {
 				return nil, err

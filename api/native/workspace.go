@@ -56,12 +56,13 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 	// CreateWorkspace has no fields for these settings, so it carries an update that's applied along with it. Ceilings
 	// are the highest limits that the workspace's owners can set.
 	setsLimits := req.WorkspaceLimitsChange != model.WorkspaceLimitsChange{}
-	if setsLimits || req.KillSwitch != nil || req.IsDefault != nil {
+	if setsLimits || req.KillSwitch != nil || req.IsDefault != nil || req.KeepsJobFiles != nil {
 		create.With = &state.UpdateWorkspace{
-			Limits:     req.LimitTable,
-			Ceilings:   req.Ceilings.LimitTable,
-			KillSwitch: req.KillSwitch,
-			IsDefault:  req.IsDefault,
+			Limits:        req.LimitTable,
+			Ceilings:      req.Ceilings.LimitTable,
+			KillSwitch:    req.KillSwitch,
+			IsDefault:     req.IsDefault,
+			KeepsJobFiles: req.KeepsJobFiles,
 		}
 	}
 	return ChangeWorkspace(ctx, v, create)
@@ -104,6 +105,7 @@ func updateWorkspace(
 		Description:          req.Description,
 		Settings:             req.Settings,
 		Retention:            req.Retention,
+		KeepsJobFiles:        req.KeepsJobFiles,
 		DefaultIdleTimeout:   req.DefaultIdleTimeout,
 		OnFault:              onFault,
 		Pools:                req.Pools,

@@ -11,6 +11,7 @@ import (
 // An ended job outlasts its retention while a dependent of its owner needs its results.
 func TestRetentionKeepsInputs(t *testing.T) {
 	r := newReaderRig(t)
+	r.As(model.RoleClusterAdmin, "root", &state.UpdateWorkspace{ID: r.View().DefaultWorkspace().ID, Retention: new(model.DefaultRetention)})
 	r.run("slow", `"kind":"job"`)
 	r.SetPhase(r.run("prep", `"kind":"job","results_access":"members"`), model.PhaseSucceeded, model.ReasonExited)
 	const dependent = `,"kind":"job","template":{"name":"demo"},"after":[{"job":"anna/prep"},{"job":"anna/slow"}]}`

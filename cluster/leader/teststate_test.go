@@ -27,12 +27,16 @@ func (l *testState) View() state.View { return l.store.View() }
 
 func (l *testState) Now() time.Time { return time.Now() }
 
-func newTestState(t testing.TB) *testState {
+func newTestState(t testing.TB) *testState { return newTestStateAt(t, state.Version) }
+
+// newTestStateAt returns a state with the given cluster version. Its node supports the newest one.
+func newTestStateAt(t testing.TB, version uint64) *testState {
 	l := &testState{t: t, store: statetest.New(), clock: time.Now, heartbeats: newHeartbeatTable(func() time.Duration { return 0 })}
-	l.apply(model.RoleSystem, "", &state.InitCluster{ID: "c", Name: "test", Workspace: "ws"})
+	l.apply(model.RoleSystem, "", &state.InitCluster{ID: "c", Name: "test", Workspace: "ws", Version: version})
 	l.apply(model.RoleNode, "n1", &state.Report{Report: model.Report{
 		Node: "n1", Stamp: model.BootTimestamp{BootID: "boot", BoottimeMS: 1}, Ready: &model.Readiness{Ready: true},
-		Facts: &model.NodeFacts{Name: "host", BootID: "boot", CPUMilli: 8000, MemoryMiB: 8000, StorageMiB: 8000, GPUSource: "none"},
+		Facts: &model.NodeFacts{Name: "host", BootID: "boot", CPUMilli: 8000, MemoryMiB: 8000, StorageMiB: 8000, GPUSource: "none",
+			ClusterVersion: state.Version},
 	}})
 	return l
 }

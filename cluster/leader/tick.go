@@ -29,7 +29,8 @@ func (t *ticker) Run(ctx context.Context) error {
 
 		waitForChange(ctx, view, next,
 			state.TopicVolumes, state.TopicRuns, state.TopicInstances, state.TopicNodes,
-			state.TopicDevices, state.TopicReservations, state.TopicImageNames, state.TopicWorkspaces)
+			state.TopicDevices, state.TopicReservations, state.TopicImageNames, state.TopicWorkspaces,
+			state.TopicCluster)
 		return nil
 	})
 }
@@ -37,8 +38,16 @@ func (t *ticker) Run(ctx context.Context) error {
 // RunOnce proposes a Tick if anything in view is due. It returns the time until more is due, or noTimeout if that
 // won't happen unless the state changes.
 func (t *ticker) RunOnce(ctx context.Context, view state.View) (next time.Duration, err error) {
-	due := view.NextTickAt()
+	// After an upgrade or a restore, jobs may still be scheduled for deletion under the old default.
+	if view.CanLiftRetention() {
+		if err := t.cluster.Propose(ctx, &state.LiftRetention{}); err != nil {
+			return 0, fmt.Errorf("lift the default retention period: %w", err)
+		}
+		return tickRetry, nil
+	}
+
 	now := t.cluster.Now()
+	tick, due := view.NextTick(now)
 	if due.IsZero() {
 		return noTimeout, nil
 	}
@@ -46,7 +55,7 @@ func (t *ticker) RunOnce(ctx context.Context, view state.View) (next time.Durati
 		return due.Sub(now), nil
 	}
 
-	if err := t.cluster.Propose(ctx, &state.Tick{}); err != nil {
+	if err := t.cluster.Propose(ctx, tick); err != nil {
 		return 0, fmt.Errorf("process timers due at %s: %w", due.Format(time.RFC3339), err)
 	}
 	return tickRetry, nil

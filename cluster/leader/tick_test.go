@@ -9,6 +9,7 @@ import (
 	"berth/gpu"
 	"berth/model"
 	"berth/state"
+	"berth/state/statetest"
 )
 
 // A detached volume is announced a day before its deletion and then deleted, and the results
@@ -136,4 +137,51 @@ func TestTickIsDue(t *testing.T) {
 			t.Errorf("%s before the time: next in %s, %v", early, next, err)
 		}
 	}
+}
+
+// A node was off for months, with a job whose owner had been warned. The cluster version can't be raised right away.
+func TestTickerLiftsRetentionBeforeDeletingJobs(t *testing.T) {
+	const day = 24 * time.Hour
+	synctest.Test(t, func(t *testing.T) {
+		l := newTestStateAt(t, 1)
+		l.instance("retain:3")
+		l.apply(model.RoleClusterAdmin, "root", &state.CreateInstance{
+			ID: "job", Workspace: "ws", Name: "job", Kind: model.KindJob, Start: true, Run: "attempt",
+			Spec:      model.RunSpec{Image: "demo", VolumePath: "/workspace"},
+			Resources: model.Resources{CPUMilli: 1000, MemoryMiB: 1000, StorageMiB: 1000},
+		})
+		l.apply(model.RoleSystem, "", statetest.PlaceRun("attempt", state.Suggestion{Node: "n1"}))
+		l.reportEnd("attempt", model.PhaseRunning)
+		l.reportEnd("attempt", model.PhaseSucceeded)
+
+		time.Sleep(84 * day)
+		l.apply(model.RoleSystem, "", &state.Tick{})
+		if !l.View().Instance("job").ExpiresSoon() {
+			t.Fatal("the owner hasn't been warned")
+		}
+		l.apply(model.RoleClusterAdmin, "root", &state.DeleteInstance{ID: "i"})
+		l.reportEnd("r", model.PhaseStopped)
+		time.Sleep(100 * day)
+
+		go func() {
+			if err := (&ticker{l}).Run(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}()
+		time.Sleep(2 * day)
+		synctest.Wait()
+		if l.View().Instance("job") == nil {
+			t.Fatal("the job was deleted before the upgrade had finished")
+		}
+		if !l.View().Volume("r").Purging {
+			t.Error("the other timers have stopped too")
+		}
+
+		l.apply(model.RoleSystem, "", &state.RaiseVersion{To: 2})
+		time.Sleep(400 * day)
+		synctest.Wait()
+		if job := l.View().Instance("job"); job == nil || !job.ExpiresAt.IsZero() {
+			t.Errorf("after the upgrade, the job is %+v", job)
+		}
+	})
 }

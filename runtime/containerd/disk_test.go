@@ -99,8 +99,8 @@ func TestRootPolicies(t *testing.T) {
 		sees     string
 		setAside int // in total
 	}{
-		{runtime.RootKeep, "", 0}, {runtime.RootKeep, "change\n", 0}, {runtime.RootSetAside, "", 1}, {runtime.RootDelete, "", 2},
-		{runtime.RootInspect, "change\n", 2}, {runtime.RootDelete, "", 2}, {runtime.RootKeep, "change\n", 2}, {runtime.RootDelete, "", 3},
+		{runtime.RootKeep, "", 0}, {runtime.RootKeep, "change\n", 0}, {runtime.RootSetAside, "", 1},
+		{runtime.RootInspect, "change\n", 1}, {runtime.RootKeep, "change\n", 1}, {runtime.RootSetAside, "", 2},
 	} {
 		spec := onDisk(fmt.Sprintf("step-%d", i), disk, "cat /change 2>/dev/null; echo change >/change; echo x >>/workspace/data; wc -l </workspace/data")
 		spec.Root, spec.LogPath = step.policy, filepath.Join(t.TempDir(), "log")

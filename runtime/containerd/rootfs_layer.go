@@ -19,13 +19,12 @@ import (
 // symlinks.
 //
 // The layer outlives its container, so it records its "base": the image and user that it was written on top of. For
-// the next container, a runtime.RootPolicy decides whether the layer is reused, deleted, or "set aside", which means
+// the next container, a runtime.RootPolicy decides whether the layer is reused or "set aside", which means
 // that its files move to a directory where the user can still get at them.
 //
-// A layer is replaced by renaming it away from DiskRoot, and then calling completeRootLayer. The new name decides what
-// happens to its files: in DiskOldRoot they're set aside, and in scratchDir they're deleted.
+// A layer is replaced by renaming it from DiskRoot to DiskOldRoot, and then calling completeRootLayer.
 
-// scratchDir is where a root layer is built or deleted, so that a crash leaves either a complete layer or none.
+// scratchDir is where a root layer is built, so that a crash leaves either a complete layer or none.
 const scratchDir = ".new-root"
 
 // maxLayerRecord limits the size, in bytes, of the files in which a root layer records its image and user.
@@ -63,56 +62,38 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 
 	disk := c.spec.Disk
 	current := filepath.Join(disk, runtime.DiskRoot)
-	disposableMarker := filepath.Join(current, runtime.LayerDisposable)
 	sameBase := readLayerBase(current) == c.details.layerBase()
-	disposable := exists(disposableMarker) // only containers with RootDelete have used the layer
-	pristine := sameBase && !hasEntries(filepath.Join(current, runtime.LayerUpper))
 
-	replaceLayer := func(moveTo string) error {
-		if err := os.Rename(current, filepath.Join(disk, moveTo)); err != nil {
-			return err
-		}
-		return r.completeRootLayer(ctx, c)
-	}
-
-	// Reuse or delete the layer if the policy allows it.
+	// Reuse the layer if the policy allows it.
 	switch c.spec.Root {
 	case runtime.RootInspect:
 		// Inspecting a disk must not change it.
 		return nil
 
 	case runtime.RootKeep:
-		// The changes are only valid on top of the same image. The user now wants to keep them, so remove the marker
-		// that would let a later RootDelete delete them.
+		// The changes are only valid on top of the same image.
 		if sameBase {
-			return ignoreNotExist(os.Remove(disposableMarker))
+			return nil
 		}
 
 	case runtime.RootSetAside:
-		// There's nothing to set aside in an empty layer. As with RootKeep, future changes must not be deleted.
-		if pristine {
-			return ignoreNotExist(os.Remove(disposableMarker))
-		}
-
-	case runtime.RootDelete:
-		// Only delete a layer that was written entirely under this policy. Any other layer may hold files that a user
-		// expects to keep.
-		if disposable && pristine {
-			return nil // there's nothing in it to delete
-		}
-		if disposable {
-			return replaceLayer(scratchDir)
+		// There's nothing to set aside in an empty layer.
+		if sameBase && !hasEntries(filepath.Join(current, runtime.LayerUpper)) {
+			return nil
 		}
 	}
 
 	// In all other cases, set the layer aside.
-	return replaceLayer(runtime.DiskOldRoot)
+	if err := os.Rename(current, filepath.Join(disk, runtime.DiskOldRoot)); err != nil {
+		return err
+	}
+	return r.completeRootLayer(ctx, c)
 }
 
 // completeRootLayer brings the disk into a usable state from any point in a layer replacement. It deletes whatever is
 // in scratchDir, creates a root layer if there is none, and preserves the files of a layer that's left in DiskOldRoot.
 func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
-	// scratchDir only ever holds an unfinished new layer or a disposable one, so it's safe to delete.
+	// scratchDir only ever holds an unfinished new layer, or one that an earlier berthd was deleting, so it's safe to delete.
 	disk := c.spec.Disk
 	scratch := filepath.Join(disk, scratchDir)
 	if err := removeTree(ctx, scratch); err != nil {
@@ -128,8 +109,7 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 
 	current := filepath.Join(disk, runtime.DiskRoot)
 	if !exists(current) {
-		disposable := c.spec.Root == runtime.RootDelete
-		if err := makeRootLayer(scratch, c.details.layerBase(), disposable); err != nil {
+		if err := makeRootLayer(scratch, c.details.layerBase()); err != nil {
 			return err
 		}
 
@@ -163,16 +143,10 @@ func removeTree(ctx context.Context, path string) error {
 }
 
 // makeRootLayer creates an empty root layer in dir, and records its base.
-func makeRootLayer(dir string, base layerBase, disposable bool) error {
+func makeRootLayer(dir string, base layerBase) error {
 	// The upper directory becomes the container's root directory, so its owner and mode matter.
 	for _, name := range []string{"", runtime.LayerUpper, runtime.LayerWork} {
 		if err := makeRootDir(filepath.Join(dir, name)); err != nil {
-			return err
-		}
-	}
-
-	if disposable {
-		if err := os.WriteFile(filepath.Join(dir, runtime.LayerDisposable), nil, 0o600); err != nil {
 			return err
 		}
 	}

@@ -36,7 +36,7 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 		return nil
 	}
 
-	// Only RootKeep carries home directories over. The other policies ask for a fresh start, and set them aside too.
+	// Only RootKeep carries home directories over. RootSetAside asks for a fresh start, so it sets them aside too.
 	if c.spec.Root == runtime.RootKeep {
 		err := r.withReadOnlyMount(c.layers, func(image string) error {
 			return r.keepHomes(ctx, c, image)

@@ -42,8 +42,8 @@ func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 		// The user hasn't said which files to keep.
 		return len(leftOut) > 0
 	case slices.ContainsFunc(leftOut, entry.isInRootLayer):
-		// berth deletes a finished job's root layer regardless of the storage policy, so the user never agreed to
-		// losing these files.
+		// Few users know that a job has written outside its data directory, so choosing other results doesn't mean
+		// that they've given up these files.
 		return true
 	case p.choice == declaredByJob:
 		// A job that only sends its logs or plots to $BERTH_RESULTS must not lose its model.
@@ -52,28 +52,6 @@ func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 		// The user has said with --results which directory to keep.
 		return false
 	}
-}
-
-// NeedsRootLayer reports whether the next attempt of the job on the volume mounted at dir has to continue with the same
-// root layer, because its checkpoints or its --results directory are there. Other jobs are better off with their image's
-// files: a command such as "git clone" fails if it has already run.
-func NeedsRootLayer(dir string) bool {
-	v, err := openVolume(dir)
-	if err != nil {
-		return true
-	}
-	defer v.close()
-
-	if !v.hasJob() {
-		return false
-	}
-
-	p := v.plan()
-	if p.choice == declaredByFlag && isWithin(p.source, rootLayer) {
-		return true
-	}
-	all := slices.Concat(p.taken, v.leftOutBy(&p))
-	return slices.ContainsFunc(all, func(e entry) bool { return e.isInRootLayer() && e.mayHaveModel() })
 }
 
 // searchAround returns the entries with outputs below area, apart from source.

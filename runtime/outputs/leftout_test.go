@@ -130,18 +130,3 @@ func TestHiddenFilesHideNoHiddenDirectory(t *testing.T) {
 
 	expect(t, "left out", v.link().LeftOut, "out/.checkpoints/ (1 B)")
 }
-
-func TestNeedsRootLayer(t *testing.T) {
-	for file, want := range map[string]bool{
-		"app/last.ckpt":                       true,
-		"root/ray_results/checkpoint_0/data":  true,
-		"opt/repo/train.py":                   false,
-		"app/train.log":                       false,
-		"usr/lib/python3/dist-packages/a.pth": false,
-	} {
-		v := newVolume(t)
-		v.beginIn("/app", "")
-		v.write(rootLayer+"/"+file, "data/log")
-		expect(t, file, NeedsRootLayer(v.dir), want)
-	}
-}

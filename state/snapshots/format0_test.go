@@ -68,4 +68,13 @@ func TestRestoreFormat0(t *testing.T) {
 			t.Errorf("GPU %s has lost its serial number", d.UUID)
 		}
 	}
+
+	// The snapshot has the old default retention, which the leader lifts next.
+	if !c.store.View().CanLiftRetention() {
+		t.Fatal("the leader wouldn't lift the retention")
+	}
+	c.mustPropose(t, &state.LiftRetention{}, system)
+	if w := c.store.View().DefaultWorkspace(); !w.KeepsJobFiles {
+		t.Errorf("the default workspace deletes all jobs after %+v", w.Retention)
+	}
 }

@@ -111,7 +111,7 @@ func attackUserFiles(t *testing.T, d *daemon.Daemon) {
 }
 
 // attackDeepDirectories leaves directories on a volume that are nested deeper than a recursion can
-// delete. The next attempt of the job must start with the files of the image.
+// delete. With --fresh-root, the next attempt of the job must start with the files of the image.
 func attackDeepDirectories(t *testing.T, d *daemon.Daemon) {
 	d.CreateTemplate(model.Template{Name: "deep", Kind: model.KindJob, Spec: model.Spec{VolumePath: "/data", Command: daemon.Shell(
 		`ls /deep; p=$(printf 'd/%.0s' $(seq 1000)); mkdir /deep; for i in 1 2 3; do mkdir -p /next/$p; mv /deep /next/$p; mv /next /deep; done; echo nested`)}})
@@ -121,7 +121,7 @@ func attackDeepDirectories(t *testing.T, d *daemon.Daemon) {
 		if got := d.Run("logs", "deep"); !strings.Contains(got, "No such file") || !strings.HasSuffix(got, "nested\n") {
 			t.Errorf("the job wrote %q", got)
 		}
-		d.Run("start", "deep", "--yes")
+		d.Run("start", "deep", "--yes", "--fresh-root")
 	}
 	d.Run("wait", "deep")
 }

@@ -54,7 +54,7 @@ func TestResultsAreDeleted(t *testing.T) {
 
 	d.startDelayed("40m")
 	second, said := d.restart("train")
-	equal(t, "what the second run found", said, "./kept:precious\n"+missing+"weights\n")
+	equal(t, "what the second run found", said, "./kept:precious\nroot\nweights\n")
 
 	d.startDelayed("90m")
 	d.Eventually("the owner is warned", func(context.Context) error {

@@ -80,7 +80,26 @@ func (tr *trial) recordedAnswers() []Answer {
 	tr.Helper()
 	answers, err := tr.release.Answers()
 	tr.must(err)
+
+	// The upgrade lifts the default retention of jobs. checkJobsAreKept covers what replaces it.
+	for _, answer := range answers {
+		if !strings.HasPrefix(answer.Command, "ps -a ") {
+			continue
+		}
+		for _, job := range answer.Values[0].([]any) {
+			delete(job.(map[string]any), "expires_at")
+		}
+	}
 	return answers
+}
+
+// checkJobsAreKept checks that the data's finished jobs are there, and aren't scheduled for deletion.
+func (tr *trial) checkJobsAreKept() {
+	tr.Helper()
+	for _, w := range Workspaces {
+		tr.waitForOutput(tr.client, "until deleted for jobs that made files", "workspace get -w "+w)
+		tr.waitForOutput(tr.client, "until you delete the job\n", "get train -w "+w)
+	}
 }
 
 // unpack copies files of the release's data directory to the host; no names: all files.
@@ -110,7 +129,7 @@ func (tr *trial) wantAnswers(want []Answer, ignored ...string) {
 }
 
 // The newest berthd starts with the data directory of each release, and gives the answers that the release gave. More
-// than a year later, when certificates, tokens and results have expired, the API key, the secrets and the volumes still
+// than a year later, when certificates, tokens and logs have expired, the API key, the secrets and the volumes still
 // work.
 func TestDataDirectory(t *testing.T) {
 	tier.Invariant(t)
@@ -126,6 +145,7 @@ func TestDataDirectory(t *testing.T) {
 		tr.must(tr.host.Stop())
 		tr.startAfter(400 * 24 * time.Hour)
 		tr.useInstances()
+		tr.checkJobsAreKept()
 		tr.run(tr.client, "admin audit --verify")
 	})
 }
@@ -157,6 +177,7 @@ func TestSnapshot(t *testing.T) {
 		want = slices.DeleteFunc(want, func(a Answer) bool { return a.NotRestored })
 		tr.wantAnswers(want, "cluster_version", "modify_index", "incarnation")
 		tr.useInstances()
+		tr.checkJobsAreKept()
 	})
 }
 

@@ -60,7 +60,7 @@ func TestTasksContinueFromTheirCheckpoints(t *testing.T) {
 			anna.AwaitRunning(name+"_0", 1)
 			anna.AwaitRunning(name+"_1", 1)
 			stop()
-			anna.Await("Retention: until", "get", name)
+			anna.Await("Retention: until you delete the job( |$)", "get", name)
 			time.Sleep(5 * time.Second) // the node trims the volumes
 			anna.Berth("start", name)
 			anna.Berth("wait", name)
@@ -129,6 +129,21 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 	})
 }
 
+// Nobody has chosen a retention period, and the node is off for more than a year.
+func TestResultsOutlastTheDefaultRetention(t *testing.T) {
+	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		submit(anna, "train", "--", "train")
+		anna.AwaitRunning("train", 1)
+		anna.Berth("restart", "train")
+		anna.Berth("wait", "train")
+
+		skipDays(r, 400)
+		skipDays(r, 8)
+		wantResults(t, anna, "train", "best.pt", "last.pt")
+	})
+}
+
 // The job of a person who has left doesn't expire, and its receiver gets the results, also after its runs are deleted.
 func TestResultsAreHandedOver(t *testing.T) {
 	Run(t, Config{Servers: 1, Programs: resumable}, func(t *testing.T, r *Rack) {
@@ -137,7 +152,7 @@ func TestResultsAreHandedOver(t *testing.T) {
 		submit(bob, "train", "--", "train")
 		bob.AwaitRunning("train", 1)
 		host.Berth("admin", "user", "rm", "bob")
-		host.Await("Retention: until you delete", "get", "train")
+		host.Await("Retention: until you delete the job( |$)", "get", "train")
 		host.Berth("transfer", "train", "--to", "anna")
 		wantResults(t, anna, "train", "best.pt")
 		skipDays(r, 100)
@@ -174,7 +189,7 @@ func TestUploadDoesNotReplaceSavedFiles(t *testing.T) {
 				r.PowerOff(worker)
 				r.Net.Heal()
 				worker.Start()
-				server.Await("Retention: until", "get", "train")
+				server.Await("Retention: until you delete the job( |$)", "get", "train")
 				time.Sleep(5 * time.Second)
 				wantResults(t, server.User, "train", result)
 				server.Berth("start", "train")
@@ -240,7 +255,7 @@ func TestResultsOfEarlierDisks(t *testing.T) {
 
 		server.Berth("admin", "user", "rm", "bob")
 		time.Sleep(5 * time.Second)
-		server.Await("Retention: until you delete", "get", "sweep")
+		server.Await("Retention: until you delete the job( |$)", "get", "sweep")
 		wantResults(t, server.User, "sweep", "0/best.pt", "0/attempt-1/best.pt")
 		server.Await("saved", "cp", "sweep_0:/workspace/checkpoint", "-")
 		server.Berth("transfer", "train", "--to", "anna")

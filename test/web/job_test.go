@@ -77,8 +77,10 @@ echo weights-$1-$2 > $BERTH_RESULTS/model.txt
 		if (link && !isComplete && !window.isAsking) window.isAsking = fetch(link.href).then((answer) => answer.text()).then((text) => (window.content = text)).finally(() => (window.isAsking = false));
 		return isComplete;
 	})()`))
-	p.do("the retention", browser.SeeText("results are kept until"), browser.ClickText("Keep forever"), browser.SeeText("kept until you delete it"),
-		browser.ClickText("Let it expire"), browser.SeeText("Keep forever"))
+	p.do("the default retention", browser.SeeText("results are kept until you delete it"))
+	d.Run("workspace", "set", "default", "--retention", "90d")
+	p.do("the retention", browser.ClickText("Keep forever"), browser.SeeText("kept until you delete it"),
+		browser.ClickText("Use the default retention"), browser.SeeText("Keep forever"))
 	p.checkAgain(mary, string(rules))
 }
 

@@ -91,11 +91,14 @@ func getWorkspace(
 func updateWorkspace(
 	ctx context.Context, v *api.View, w *model.Workspace, in *updateBoltzInput,
 ) (*workspaceResponse, error) {
-	// Don't validate an unchanged retention, so that a client can send back what it has read.
-	if r := in.Body.Retention; r != nil && *r != w.Retention {
-		if err := checkRetention(r); err != nil {
-			return nil, err
-		}
+	// Ignore an unchanged retention, so that a client can send back what it has read. It may be longer than this API
+	// allows, and setting it would start deleting the jobs that the workspace keeps for their files.
+	retention := in.Body.Retention
+	if retention != nil && *retention == w.Retention {
+		retention = nil
+	}
+	if err := checkRetention(retention); err != nil {
+		return nil, err
 	}
 
 	name := in.Body.Name
@@ -103,7 +106,7 @@ func updateWorkspace(
 		ID:        w.ID,
 		Name:      name.Value,
 		ClearName: name.Set && name.Value == nil, // an explicit null
-		Retention: in.Body.Retention,
+		Retention: retention,
 	})
 }
 

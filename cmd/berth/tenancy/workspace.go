@@ -119,22 +119,34 @@ the file.`,
 	f.Var(quantity.TextFlag(&r.Description), "description", "workspace description")
 	cli.AllowEmpty(f, "description")
 	f.Var(quantity.WordFlag(&r.Plan, planNames...), "plan", "workspace plan: "+strings.Join(planNames, ", "))
-	addWorkspaceFlags(c, &r.WorkspaceLimitsChange, &r.Retention, &r.IsDefault)
+	addWorkspaceFlags(c, &r.WorkspaceLimitsChange, &r.IsDefault)
+	addRetentionFlag(c, &r.Retention, &r.KeepsJobFiles)
 	return c
 }
 
 // addWorkspaceFlags adds the flags shared by "workspace create" and "workspace set".
-func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, retention **model.Retention,
-	isDefault **bool) {
+func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, isDefault **bool) {
 	f := c.Flags()
-	f.Func("retention", "keep finished jobs and their data for this `duration`, e.g. 90d or 36h",
-		func(text string) (err error) {
-			*retention, err = parseRetention(text)
-			return err
-		})
 	f.VarPF(quantity.BoolFlag(isDefault), "default", "", "make this the default workspace").NoOptDefVal = "true"
 	addLimitFlags(f, "", "", &limits.LimitTable, nil)
 	addCeilingFlags(f, "ceiling-", "workspace owners", &limits.Ceilings.LimitTable)
+}
+
+// addRetentionFlag adds --retention, where "none" stands for the settings of a new workspace.
+func addRetentionFlag(c *cobra.Command, retention **model.Retention, keepsJobFiles **bool) {
+	const usage = "delete finished jobs and their files after this `duration`, e.g. 90d or 36h, " +
+		"or none to keep jobs that made files"
+	c.Flags().Func("retention", usage, func(text string) (err error) {
+		if text == "none" {
+			*retention = new(model.DefaultRetention)
+			*keepsJobFiles = new(true)
+			return nil
+		}
+
+		*keepsJobFiles = nil
+		*retention, err = parseRetention(text)
+		return err
+	})
 }
 
 // parseRetention parses a whole number of hours or days, such as "36h" or "7d".
@@ -144,7 +156,7 @@ func parseRetention(text string) (*model.Retention, error) {
 	unit := strings.TrimLeft(text, "0123456789")
 	value, err := strconv.Atoi(number)
 	if err != nil || units[unit] == "" {
-		return nil, fmt.Errorf("invalid retention %q: must be days or hours, e.g. 7d or 36h", text)
+		return nil, fmt.Errorf("invalid retention %q: must be days or hours, e.g. 7d or 36h, or none", text)
 	}
 	return &model.Retention{Unit: model.RetentionUnit(units[unit]), Value: value}, nil
 }
@@ -241,6 +253,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		return nil
 	})
 
-	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.Retention, &change.IsDefault)
+	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.IsDefault)
+	addRetentionFlag(c, &change.Retention, &change.KeepsJobFiles)
 	return c
 }

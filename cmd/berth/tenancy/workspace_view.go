@@ -61,7 +61,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 
 	access := cli.AccessGrants(model.WebOwner, nil, w.DefaultResultsAccess, nil)
 	settings := []output.Section{
-		{Label: "Data retention", Text: fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)},
+		{Label: "Data retention", Text: retentionText(w)},
 		{Label: "Default idle timeout", Text: idleDefaultText(w)},
 		{Label: "Job access", Text: strings.Join(access, " ")},
 		{Label: "Pools", Text: poolsText(w)},
@@ -96,4 +96,13 @@ func slugText(w *model.Workspace) string {
 		return w.Slug + " (can't be used in SSO tokens or share settings until a cluster admin confirms it)"
 	}
 	return w.Slug
+}
+
+// retentionText says how long a workspace keeps finished jobs.
+func retentionText(w *model.Workspace) string {
+	period := fmt.Sprintf("%d %s", w.Retention.Value, w.Retention.Unit)
+	if w.KeepsJobFiles {
+		return "until deleted for jobs that made files, " + period + " for other jobs and logs"
+	}
+	return period
 }

@@ -59,7 +59,10 @@ its node is unreachable, try berth volume restore first.
 An instance keeps the image it was created with. --pull updates the image and keeps the
 data and home directories. --fresh-root resets the root filesystem, e.g. after a broken
 package upgrade, and keeps only the data directory. Both move your other changes to
-/.berth/previous. Jobs always start with a fresh root filesystem.`,
+/.berth/previous.
+
+A job keeps its changes too, such as /output and its home directory. For a clean start,
+submit a new job with berth run --like NAME.`,
 		Example: `  berth start nb --wait
   berth start train --memory 64GiB`,
 	}

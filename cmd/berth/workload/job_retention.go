@@ -28,7 +28,7 @@ func jobRetentionText(j *model.Instance) string {
 	case j.KeptUntil.After(time.Now()):
 		return "at least until " + output.Time(j.KeptUntil)
 	}
-	return "for the workspace's retention period after the job finishes"
+	return "until you delete the job, unless the workspace has a retention period or the job makes no files"
 }
 
 // keptUntilCell is the short form of jobRetentionText for a table. It's empty if the deletion time isn't known yet.

@@ -1,8 +1,8 @@
 // Controls for when an instance (a notebook, service or job) is deleted automatically.
 //
 // That happens either at a time that the user set (the lifetime, in to_be_deleted_at), or a while after a job
-// finishes (retention, in expires_at). The storage policy says how long the files are kept after the deletion, such
-// as "retain:45" for 45 days.
+// finishes (retention, in expires_at). By default, a job that made files has no expires_at. The storage policy says how
+// long the files are kept after the deletion, such as "retain:45" for 45 days.
 import { berth } from "../commands";
 import { count, when } from "../format";
 import { isPart } from "../gangs";
@@ -26,20 +26,20 @@ const warningMs = 7 * hoursPerDay * hourMs;
 /** Returns when an instance will be deleted automatically, because of either its lifetime or job retention. */
 export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_be_deleted_at ?? expires_at;
 
-/** Says how long a finished job is kept, with a button to keep it forever or let it expire. */
+/** Says how long a finished job is kept, with a button to keep it forever or undo that. */
 export function Retention({ instance, onChange }: RetentionProps) {
   const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
   if (!ended_at || deleted_at) return null;
   if (to_be_deleted_at) return null; // the lifetime that the user set applies instead
-  if (!expires_at && !keep) return null; // the job never expires anyway
 
+  const hasChoice = !!expires_at || keep; // otherwise the job never expires anyway
   const expiresSoon = !!expires_at && Date.parse(expires_at) - Date.now() < warningMs;
   return (
     <p class={expiresSoon ? "warn" : "soft"}>
       Files, logs, and results are kept until {expires_at ? when(expires_at) : "you delete it"}.{" "}
-      {canChange(instance) && !isPart(instance) && (
+      {hasChoice && canChange(instance) && !isPart(instance) && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
-          {keep ? "Let it expire" : "Keep forever"}
+          {keep ? "Use the default retention" : "Keep forever"}
         </Action>
       )}
     </p>
@@ -57,7 +57,7 @@ const extensions: [text: string, hours: number][] = [
 export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
   const deletesAt = deletionTime(instance);
   const isJob = instance.kind === "job";
-  const subjectToRetention = isJob && !instance.keep;
+  const subjectToRetention = isJob && !instance.keep && !instance.ended_at; // a finished job has deletesAt if it expires
 
   // Postpones the deletion by some hours, or cancels it if hours is undefined. For a job, canceling also sets keep,
   // which exempts it from retention, and postponing clears keep.
@@ -70,7 +70,7 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
     onClose();
   };
 
-  const defaultExpiry = subjectToRetention ? "expires when the workspace's retention period ends" : "never expires";
+  const defaultExpiry = subjectToRetention ? "has no deletion date" : "never expires";
   const prompt = deletesAt
     ? `${instance.name} will be deleted at ${when(deletesAt)}. Extend by:`
     : `${instance.name} ${defaultExpiry}. Delete it in:`;
@@ -109,9 +109,10 @@ export function filesAfterDeletion(instance: Instance): string {
 
   // Unless a job has its own storage policy, its files are deleted when its retention period ends, at the latest.
   let limit = "";
-  if (kind === "job" && !storage_policy) {
-    const expiry = expires_at ? when(expires_at) : "the job's retention period ends";
-    limit = ` (or until ${expiry}, if sooner)`;
+  if (expires_at && !storage_policy) {
+    limit = ` (or until ${when(expires_at)}, if sooner)`;
+  } else if (kind === "job" && !storage_policy) {
+    limit = " (or for the workspace's retention period, if shorter)";
   }
 
   const end = days ? `for ${count(Number(days), "day")}${limit}` : "until you delete them";
