@@ -118,6 +118,9 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 	}
 
 	dir, err = makeUserDir(filepath.Join(disk, runtime.DiskInputs), user)
+	if errors.Is(err, syscall.ENOSPC) {
+		return "", user, runtime.ErrNoSpace
+	}
 	return dir, user, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"berth/agent/containerspec"
 	"berth/agent/filecontainer"
@@ -98,6 +99,9 @@ func (r *runner) mountResults(ctx context.Context, job *model.Assignment) (dir s
 	}
 	if err != nil {
 		a.warn("failed to open the job's results", err, "run", r.run)
+		if job != nil {
+			a.reportOutputs(id, summarizeOutputs(nil, err))
+		}
 		return ""
 	}
 	return dir
@@ -121,29 +125,54 @@ func (a *Agent) linkOutputs(ctx context.Context, id, dir string) (warning string
 		return ""
 	}
 
-	// Report after every attempt, so that the cluster doesn't go on believing that the job has made no files.
-	if outcome == nil {
-		outcome = &outputs.Outcome{}
-	}
-	hasNoFiles := err == nil && outputs.HasNoFiles(ctx, dir)
-
-	a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Outputs: &model.Outputs{
-		HasCollected: outcome.HasCollected,
-		LeftOut:      outcome.LeftOut,
-		IsIncomplete: outcome.Incomplete,
-		HasNoFiles:   hasNoFiles,
-	}}}})
-	if !wasPending {
+	// Report after every attempt, so that the cluster doesn't go on believing that the job has made no files, or that
+	// collecting them has failed.
+	report := summarizeOutputs(outcome, err)
+	report.HasNoFiles = err == nil && outputs.HasNoFiles(ctx, dir)
+	a.reportOutputs(id, report)
+	if outcome == nil || !wasPending {
 		return ""
 	}
 	return outcome.Warning
 }
 
+// summarizeOutputs converts the results of outputs.Link, either of which may be nil, to a report for the cluster.
+func summarizeOutputs(outcome *outputs.Outcome, err error) model.Outputs {
+	switch {
+	case outcome != nil:
+		return model.Outputs{
+			HasCollected: outcome.HasCollected,
+			LeftOut:      outcome.LeftOut,
+			IsIncomplete: outcome.Incomplete,
+			Shortfall:    outcome.Shortfall,
+		}
+	case err != nil:
+		// Nothing is known about the outputs, so they must be neither deleted nor passed on.
+		return model.Outputs{LeftOut: "the job's files", IsIncomplete: true, Shortfall: outputs.DescribeFailure(err)}
+	}
+	return model.Outputs{}
+}
+
+func (a *Agent) reportOutputs(volume string, summary model.Outputs) {
+	a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: volume, Outputs: &summary}}})
+}
+
+// outputsReportTimeout is how long linkPendingOutputs waits for the cluster to record an outcome.
+const outputsReportTimeout = 10 * time.Second
+
 // linkPendingOutputs calls linkOutputs if that's still due, for example because the node crashed when the job ended.
 // Everything that mounts an idle volume to read its results calls it first.
 func (a *Agent) linkPendingOutputs(ctx context.Context, id, dir string) {
-	if outputs.IsPending(dir) {
-		a.linkOutputs(ctx, id, dir)
+	if !outputs.IsPending(dir) {
+		return
+	}
+	a.linkOutputs(ctx, id, dir)
+
+	// A server that's reading the results for a dependent job relies on the report.
+	ctx, cancel := context.WithTimeout(ctx, outputsReportTimeout)
+	defer cancel()
+	if err := a.reports.Flush(ctx); err != nil {
+		a.warn("failed to report the job's outputs in time; will retry", err, "volume", id)
 	}
 }
 

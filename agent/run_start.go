@@ -188,6 +188,9 @@ func (r *runner) handleCreateError(in input, err error) {
 		r.reportDelay(in, reasonDeleting,
 			"preparing the volume (deleting or changing ownership of files from an earlier run)")
 		r.retryLater("create", err)
+	case errors.Is(err, runtime.ErrVolumeFull):
+		r.progress.end = newEndReport(in.assignment, model.PhaseFailed, model.ReasonStorageFull,
+			"can't create the container: "+runtime.ErrVolumeFull.Error()+". Request more with --storage")
 	case runtime.IsUnavailable(err):
 		r.containerStale = true
 		r.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")

@@ -86,6 +86,8 @@ type Outputs struct {
 	IsIncomplete bool `json:"is_incomplete,omitempty" cbor:"3,keyasint,omitempty"`
 	// HasNoFiles is set if the node has searched the whole volume, and found no file that the job made.
 	HasNoFiles bool `json:"has_no_files,omitempty" cbor:"216,keyasint,omitempty" since:"2"`
+	// Shortfall says why the results may lack files that the user declared as results. It's empty if they have them all.
+	Shortfall string `json:"shortfall,omitempty" cbor:"1140,keyasint,omitempty" since:"2" max:"message"`
 }
 
 // FileID returns the ID by which the node knows the volume. It changes with each move.

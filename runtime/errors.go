@@ -30,6 +30,8 @@ var (
 	// ErrTooLarge is an ErrNoSpace that isn't caused by a full disk on the host. The image, volume or upload exceeds a
 	// limit, or is too large for a disk that otherwise has space.
 	ErrTooLarge = fmt.Errorf("%w", ErrNoSpace)
+	// ErrVolumeFull means that a container's own disk is too full for it to be created.
+	ErrVolumeFull = errors.New("the volume is out of space or inodes (too many files)")
 	// ErrUnavailable means that the container runtime isn't responding.
 	ErrUnavailable = errors.New("runtime unavailable")
 	// ErrDenied means that the registry rejected the credentials or denied access to the image, or that this host's

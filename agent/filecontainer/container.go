@@ -147,6 +147,9 @@ func (s *Server) toAPIError(c *container, err error) error {
 	switch {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
+	case errors.Is(err, runtime.ErrVolumeFull):
+		return model.Errorf(model.CodeConflict, "can't open the files of %s: %v", c.disk.Name, runtime.ErrVolumeFull).
+			Advise("Request more with `berth set %s --storage SIZE`, then start it", c.disk.Name)
 	case errors.Is(err, runtime.ErrNoSpace), errors.Is(err, code.ErrNoRoom):
 		return model.Errorf(model.CodeConflict,
 			"not enough disk space on node %s to mount the volume for instance %s: %v", s.cfg.Node, c.disk.Name, err)

@@ -51,8 +51,20 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 	}
 
 	// Check again, because a job may have been restarted, made private or deleted during the copy.
-	if _, _, err := in.Service.Cluster.View().InputsOf(run); err != nil {
+	latest, err := in.Service.Cluster.Consistent(ctx)
+	if err != nil {
 		return err
+	}
+	if _, _, err := latest.InputsOf(run); err != nil {
+		return err
+	}
+
+	// This check has to follow the copy. If a node hasn't finished collecting a job's results, it does so when it's
+	// asked for them, and reports how that went before it sends them.
+	for _, input := range inputs {
+		if err := checkResultsAreWhole(latest, run, input.Job); err != nil {
+			return err
+		}
 	}
 
 	if skipped.Len() > 0 {
@@ -61,6 +73,25 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 		}
 	}
 	return bundle.Close()
+}
+
+// checkResultsAreWhole returns a permanent error if a node failed to collect some of the results of job, which is one of
+// a run's inputs.
+func checkResultsAreWhole(view state.View, run *model.Run, job *model.Instance) error {
+	for _, volume := range view.VolumesOf(job.Workspace, job.ID) {
+		// The next attempt has replaced the results on a volume that was left behind.
+		part := state.InstanceOrTask(view, volume.Instance)
+		replaced := part == nil || (part.Volume != "" && part.Volume != volume.ID)
+		if volume.Outputs.Shortfall == "" || volume.Purging || replaced {
+			continue
+		}
+
+		dependent := view.Instance(cmp.Or(run.JobID(), run.Instance))
+		return model.Errorf(model.CodeInvalid, "the results of %s are incomplete: %s",
+			volume.Name, volume.Outputs.Shortfall).
+			Advise("Fix that and run `berth start %s`, then `berth start %s`", volume.Name, dependent.Name)
+	}
+	return nil
 }
 
 // addInput adds one job's results to the bundle. If the job has parts (an array's tasks or a gang's containers), it

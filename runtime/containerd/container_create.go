@@ -25,7 +25,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/runtime"
+	"berth/runtime/containerd/connection"
 	"berth/runtime/containerd/imagestore"
+	"berth/runtime/inodes"
 )
 
 // containerd splits a container into three objects, which Create makes in this order: a record with the labels and the
@@ -87,7 +89,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		return runtime.Created{}, err
 	}
 
-	pid, err := r.createTask(ctx, c)
+	pid, err := r.createTaskWithReserve(ctx, c)
 	if err != nil {
 		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
@@ -204,6 +206,28 @@ func (c *creation) labels() map[string]string {
 		labels[stopSignalLabel] = strconv.Itoa(int(stopSignal))
 	}
 	return labels
+}
+
+// createTaskWithReserve calls createTask, and lets it use the inodes that the container's disk keeps for that. A user
+// has to be able to read and delete files even after creating too many.
+func (r *Runtime) createTaskWithReserve(ctx context.Context, c *creation) (pid uint32, err error) {
+	disk := c.spec.Disk
+	if disk == "" {
+		return r.createTask(ctx, c)
+	}
+
+	released := inodes.ForSetup.Release(disk)
+	if released || c.spec.Root != runtime.RootInspect {
+		defer inodes.ForSetup.Fill(disk)
+	}
+
+	pid, err = r.createTask(ctx, c)
+	if err != nil && connection.IsDiskFull(err) && pressureOn(disk) != runtime.DiskHasSpace {
+		// The error leaves out the cause, whose text would be taken to mean that the host's disk is full.
+		r.cfg.Log.Warn("failed to create a container on a full volume", "container", c.spec.ID, "error", err)
+		return 0, runtime.ErrVolumeFull
+	}
+	return pid, err
 }
 
 // createTask mounts a container's files and has runc create its process, which then waits for Start. The mounts are

@@ -42,9 +42,13 @@ func (r *Runtime) diskPressure(id string) runtime.DiskPressure {
 	if !ok {
 		return runtime.DiskHasSpace
 	}
+	return pressureOn(disk.(string))
+}
 
+// pressureOn returns the state of the disk that's mounted at dir.
+func pressureOn(dir string) runtime.DiskPressure {
 	var stat unix.Statfs_t
-	if err := unix.Statfs(disk.(string), &stat); err != nil {
+	if err := unix.Statfs(dir, &stat); err != nil {
 		return runtime.DiskHasSpace
 	}
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"berth/runtime"
+	"berth/runtime/inodes"
 )
 
 // maxLinkTime bounds the work for a directory with millions of files. The job's GPUs aren't released until it's done.
@@ -42,6 +43,7 @@ func linkWithin(ctx context.Context, dir string, limit time.Duration) (*Outcome,
 	if err := os.Truncate(filepath.Join(dir, pendingFile), 0); err != nil { // frees the reserved space
 		return nil, err
 	}
+	inodes.ForResults.Release(dir)
 
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

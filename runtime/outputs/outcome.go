@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 
 	"berth/internal/words"
 	"berth/runtime"
@@ -23,6 +24,8 @@ type Outcome struct {
 	// Incomplete is set if the user may still want the outputs in LeftOut. It isn't set for outputs that the user left
 	// out on purpose, for example by naming another directory with --results.
 	Incomplete bool
+	// Shortfall says why some files of the --results directory aren't among the results. It's empty if all are.
+	Shortfall string
 	// Warning is a message for the job's log, or empty.
 	Warning string
 }
@@ -39,6 +42,10 @@ func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
 		HasCollected: len(v.Collected) > 0,
 		LeftOut:      v.describe(leftOut),
 		Incomplete:   linkErr != nil || v.mayBeWanted(p, leftOut),
+	}
+
+	if linkErr != nil && p.choice == declaredByFlag {
+		o.Shortfall = DescribeFailure(linkErr)
 	}
 
 	var warnings []string
@@ -60,7 +67,7 @@ func explain(p *plan, linkErr error) string {
 	case errors.Is(linkErr, context.DeadlineExceeded):
 		return "There are too many files"
 	case linkErr != nil:
-		return "Adding them failed: " + withoutPaths(linkErr).Error()
+		return "Adding them failed: " + DescribeFailure(linkErr)
 	case len(p.tooLarge) > 0:
 		return fmt.Sprintf("Without --results DIR, results are limited to %s and %d files", words.Bytes(MaxBytes), MaxFiles)
 	case p.choice == declaredByFlag:
@@ -70,6 +77,17 @@ func explain(p *plan, linkErr error) string {
 	default:
 		return "Results come from the working directory, without its hidden files"
 	}
+}
+
+// DescribeFailure tells the user why outputs couldn't be linked.
+func DescribeFailure(err error) string {
+	switch {
+	case errors.Is(err, syscall.ENOSPC):
+		return runtime.ErrVolumeFull.Error()
+	case errors.Is(err, context.DeadlineExceeded):
+		return "there are too many files"
+	}
+	return fmt.Sprintf("%.200s", withoutPaths(err))
 }
 
 // withoutPaths removes the names on the volume from an error, since they mean nothing to the user.

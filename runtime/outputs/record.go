@@ -16,6 +16,7 @@ import (
 
 	"berth/internal/durablefile"
 	"berth/runtime"
+	"berth/runtime/inodes"
 	"berth/runtime/tenantfiles"
 )
 
@@ -100,6 +101,9 @@ func (v *volume) save() error {
 	if err := gob.NewEncoder(&data).Encode(v.record); err != nil {
 		return err
 	}
+
+	giveBack := inodes.ForSetup.Borrow(v.dir)
+	defer giveBack()
 	return durablefile.Update(filepath.Join(v.dir, recordFile), data.Bytes())
 }
 
@@ -119,7 +123,12 @@ func Begin(dir string, job Job) error {
 	if err := v.save(); err != nil {
 		return err
 	}
-	return v.markPending()
+	if err := v.markPending(); err != nil {
+		return err
+	}
+
+	inodes.ForResults.Fill(dir)
+	return nil
 }
 
 // nextFileTime returns a time that's after all earlier changes to files, and not after any later ones.
@@ -146,6 +155,9 @@ func readClock(id int32) time.Time {
 
 // markPending records that the outputs have to be linked. That works even on a full volume.
 func (v *volume) markPending() error {
+	giveBack := inodes.ForSetup.Borrow(v.dir)
+	defer giveBack()
+
 	file, err := v.root.OpenFile(pendingFile, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
