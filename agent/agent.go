@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 
 	"berth/agent/caches"
 	"berth/agent/checkpoint"
@@ -151,6 +152,8 @@ type Agent struct {
 	hardwareChanged atomic.Bool     // tells monitorHost to refresh the devices right away
 	offline         atomic.Bool     // set once heartbeats have been failing for offlineAfter
 	heartbeatNow    chan struct{}   // wakes sendHeartbeats
+
+	diskMeasurements singleflight.Group // see DiskFiles
 
 	// reportedFacts holds the facts last sent to the cluster, or nil before the first report.
 	reportedFacts atomic.Pointer[model.NodeFacts]

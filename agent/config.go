@@ -86,6 +86,9 @@ type Config struct {
 	// DiskProblem returns a warning if the data directory's disk is nearly full, and "" otherwise. It may be nil.
 	DiskProblem func() string
 
+	// ImageBytes returns model.DiskFiles.Images. It may be nil.
+	ImageBytes func(context.Context) (map[string]int64, error)
+
 	// Warnings supplies the result of Agent.Warnings. It may be nil.
 	Warnings func() []model.StatusWarning
 

@@ -59,7 +59,7 @@ func (r *runner) awaitDiskSpace(in input, action string, err error) {
 	r.failingSince = 0 // the wait doesn't count toward the timeout of any other failure
 
 	message := fmt.Sprintf("waiting for disk space on node %s (not charged): %v", r.agent.cfg.Facts.Name, r.redact(err))
-	r.reportDelay(in, reasonNoSpace, message)
+	r.reportDelay(in, reasonNoSpace, message+". To see what fills the disk: berth df")
 	r.retryLater(action, err)
 	r.makeDiskSpace()
 }

@@ -26,7 +26,7 @@ var (
 	errDiskGone = model.Errorf(model.CodeConflict,
 		"volume just moved to another node or is being deleted").Advise("Try again")
 	errHostDiskFull = model.Errorf(model.CodeUnavailable,
-		"node's disk is full").Advise("Try again once space has been freed")
+		"node's disk is full").Advise("Try again once space has been freed. To see what fills the disk: `berth df`")
 )
 
 func (a *Agent) newFileContainers() *filecontainer.Server {

@@ -70,6 +70,7 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		f.reason = reasonNoSpace
 		f.message = fmt.Sprintf(
 			"not enough disk space on node %s for %s (%s)", node, diskLabel, words.Size(disk.SizeMiB))
+		f.advice = "To see what fills the disk: `berth df " + node + "`"
 	case errors.Is(err, runtime.ErrCorrupt):
 		f.permanent = true
 		f.reason = reasonVolumeCorrupt

@@ -80,6 +80,9 @@ type Array struct {
 	LongestMS  int64 `json:"-" cbor:"630,keyasint,omitempty"`
 	ShortestMS int64 `json:"-" cbor:"631,keyasint,omitempty"`
 
+	// Deleted holds the positions of the tasks that a user has deleted, in order. They keep their entries in States.
+	Deleted []int `json:"-" cbor:"1140,keyasint,omitempty" since:"2"`
+
 	// The API fills in the remaining fields.
 	Preempted   int         `json:"preempted,omitempty" cbor:"-" doc:"number of tasks that are back in the queue because their previous runs had to make way for other work"`
 	StartedOver int         `json:"started_over,omitempty" cbor:"-" doc:"number of tasks that started their training over in the latest attempt that ran; returned only when getting the array itself"`
@@ -95,6 +98,7 @@ type TaskCounts struct {
 	Succeeded int `json:"succeeded" cbor:"4,keyasint,omitempty"`
 	Failed    int `json:"failed" cbor:"5,keyasint,omitempty"`
 	Cancelled int `json:"cancelled" cbor:"6,keyasint,omitempty"`
+	Deleted   int `json:"deleted,omitempty" cbor:"1140,keyasint,omitempty" since:"2" doc:"number of deleted tasks; each is also counted by its outcome"`
 }
 
 // ArrayPrice is the price of an array's tasks on the most expensive hardware that fits them.
@@ -129,6 +133,7 @@ func NewArray(s *ArraySpec) *Array {
 func (a *Array) Clone() *Array {
 	clone := *a
 	clone.States = slices.Clone(a.States)
+	clone.Deleted = slices.Clone(a.Deleted)
 	return &clone
 }
 
@@ -163,7 +168,31 @@ func (a *Array) Count(running int) {
 		Succeeded: count(TaskSucceeded),
 		Failed:    count(TaskFailed),
 		Cancelled: count(TaskCancelled),
+		Deleted:   len(a.Deleted),
 	}
+}
+
+// IsDeleted reports whether a user has deleted the task at a position.
+func (a *Array) IsDeleted(position int) bool {
+	_, found := slices.BinarySearch(a.Deleted, position)
+	return found
+}
+
+// MarkDeleted adds a position to Deleted.
+func (a *Array) MarkDeleted(position int) {
+	if at, found := slices.BinarySearch(a.Deleted, position); !found {
+		a.Deleted = slices.Insert(a.Deleted, at, position)
+	}
+	a.Counts.Deleted = len(a.Deleted)
+}
+
+// UnmarkDeleted removes a position from Deleted.
+func (a *Array) UnmarkDeleted(position int) {
+	a.Deleted = slices.DeleteFunc(a.Deleted, func(deleted int) bool { return deleted == position })
+	if len(a.Deleted) == 0 {
+		a.Deleted = nil // as it is after a restore from a snapshot
+	}
+	a.Counts.Deleted = len(a.Deleted)
 }
 
 // HasEnded reports whether all tasks have ended.
@@ -202,6 +231,9 @@ func (c TaskCounts) String() string {
 		if part.count > 0 {
 			text += fmt.Sprintf(", %d %s", part.count, part.word)
 		}
+	}
+	if c.Deleted > 0 {
+		text += fmt.Sprintf(" (%d deleted)", c.Deleted)
 	}
 	return text
 }

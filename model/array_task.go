@@ -30,6 +30,9 @@ func SplitTaskRef(ref string) (array string, number int, ok bool) {
 // Hostname returns the hostname for an instance name. Task names have an underscore, which hostnames can't.
 func Hostname(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
+// IsTask reports whether the instance is a whole task of an array, and not just one of a task's ranks.
+func (i *Instance) IsTask() bool { return i.Array != "" && i.Group == "" }
+
 // ValuesOf returns the placeholder values for the task with the given name or ID.
 func (a *Array) ValuesOf(ref string) map[string]string {
 	l := a.Layout()

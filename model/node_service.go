@@ -71,6 +71,8 @@ type NodeService interface {
 	// RunMetrics summarizes the results of active or finished runs. Runs without results are omitted.
 	RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error)
 
+	// DiskFiles measures what's on the disk that holds the node's volumes.
+	DiskFiles(ctx context.Context) (DiskFiles, error)
 	// Disks returns the API for moving and backing up the node's volumes.
 	Disks() DiskService
 	// BackupStore returns the store where the node keeps backups of other nodes' volumes.

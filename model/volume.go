@@ -43,7 +43,7 @@ type Volume struct {
 	// job. Job is empty for an interactive instance's volume, and is cleared when a user attaches, keeps or transfers
 	// the volume.
 	Job   string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
-	Array string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
+	Array string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array"`
 	// TrimIndex identifies the pending TrimInstruction, which asks the node to free space on the volume. It's 0 if none
 	// is pending.
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
@@ -92,6 +92,12 @@ type Outputs struct {
 
 // FileID returns the ID by which the node knows the volume. It changes with each move.
 func (v *Volume) FileID() string { return cmp.Or(v.File, v.ID) }
+
+// BelongsToTask reports whether the volume holds the files of an array's task. That's still so after the task has
+// finished, although the volume is detached then.
+func (v *Volume) BelongsToTask() bool {
+	return v.Array != "" && v.Instance != "" && v.ShowsBackup == ""
+}
 
 // IsMoving reports whether the volume is being moved to another node, as opposed to being restored from a backup.
 func (v *Volume) IsMoving() bool { return v.Incoming != nil && v.Incoming.Backup == "" }

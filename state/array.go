@@ -229,6 +229,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.runs.put(&ended)
 		}
 		instances.Delete(u, task)
+		u.finishDeletion(task)
 	}
 }
 

@@ -28,10 +28,20 @@ func (t arrayRules) start(inst *model.Instance) error {
 	u := t.edit(inst)
 	u.ExitCode = 0
 	u.Interruption = ""
+	firstSkipped := -1 // the position of a task that would run again if it hadn't been deleted
 	for position, s := range u.States {
-		if allSucceeded || s == model.TaskFailed || s == model.TaskCancelled {
+		runsAgain := allSucceeded || s == model.TaskFailed || s == model.TaskCancelled
+		switch {
+		case runsAgain && !u.IsDeleted(position):
 			u.States[position] = model.TaskWaiting
+		case runsAgain && firstSkipped < 0:
+			firstSkipped = position
 		}
+	}
+
+	if firstSkipped >= 0 && a.HasEnded() && !slices.Contains(u.States, model.TaskWaiting) {
+		return model.Errorf(model.CodeConflict, "array %s has only deleted tasks left to rerun", inst.Name).
+			Advise("To run one again: `berth start %s`", model.TaskRef(inst.Name, u.layout.Number(firstSkipped)))
 	}
 	return u.resume()
 }
@@ -105,6 +115,7 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 	waiting := array.JobArray.States[position] == model.TaskWaiting // otherwise the task has ended
 	if desired == model.DesiredRunning && !waiting {
 		u.States[position] = model.TaskWaiting
+		u.UnmarkDeleted(position)
 		return true, u.resume()
 	}
 	if desired == model.DesiredStopped && waiting {

@@ -21,22 +21,21 @@ func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 		return instances.Get(in, "id", id)
 	}
 
-	state := array.JobArray.States[position]
 	task := array.Task(array.JobArray.Layout(), position)
 	if task.ID == id {
-		return describeUnstored(in, array, task, state)
+		return describeUnstored(in, array, task, position)
 	}
 
 	for _, rank := range newRanks(task) {
 		if rank.ID == id {
-			return describeUnstored(in, array, rank, state)
+			return describeUnstored(in, array, rank, position)
 		}
 	}
 	return nil
 }
 
 // describeUnstored fills in the status of a task that has no row, or of one of its ranks, and returns it.
-func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.TaskState) *model.Instance {
+func describeUnstored(in memdb.Reader, array, task *model.Instance, position int) *model.Instance {
 	addEarlierRuns(in, task) // sets task.Run to the latest run, if there is one
 
 	run := runs.Get(in, "id", task.Run)
@@ -49,10 +48,13 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 		task.Volume = v.ID
 	}
 
-	switch state {
-	case model.TaskWaiting:
+	state := array.JobArray.States[position]
+	switch {
+	case array.JobArray.IsDeleted(position):
+		describeDeletedTask(task)
+	case state == model.TaskWaiting:
 		describeWaitingTask(array, task)
-	case model.TaskCancelled:
+	case state == model.TaskCancelled:
 		describeCanceledTask(task, run)
 	default:
 		describeEndedTask(task, run, state)
@@ -114,7 +116,8 @@ var deletedRun = model.Run{
 	Message: "run details are no longer available (they expired or the array changed owners)",
 }
 
-// PartsOf returns all tasks of an array or all ranks of a gang, in order, including those without rows.
+// PartsOf returns all tasks of an array or all ranks of a gang, in order, including those without rows. It leaves
+// out deleted tasks.
 func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 	if job.IsGang() {
 		return func(yield func(*model.Instance) bool) {
@@ -131,8 +134,11 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 		layout := job.JobArray.Layout()
 		for position := range layout.Size {
 			task := instances.Get(in, "id", model.TaskRef(job.ID, layout.Number(position)))
+			if task == nil && job.JobArray.IsDeleted(position) {
+				continue
+			}
 			if task == nil {
-				task = describeUnstored(in, job, job.Task(layout, position), job.JobArray.States[position])
+				task = describeUnstored(in, job, job.Task(layout, position), position)
 			}
 			if !yield(task) {
 				return

@@ -243,7 +243,7 @@ func (w *world) build(l *line) Command {
 	case "restart":
 		return &RestartInstance{ID: l.word(0), Run: l.get("run", "")}
 	case "delete":
-		return &DeleteInstance{ID: l.word(0)}
+		return &DeleteInstance{ID: l.word(0), IsTask: l.has("task")}
 	case "place":
 		c := &PlaceRuns{}
 		for _, word := range l.words[1:] { // such as r1@n1/GPU-0

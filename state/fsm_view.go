@@ -62,6 +62,12 @@ func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
 // TryCommands does a dry run of commands as if they were the next log entries, and returns the first rejection, if any.
 // The caller must fill in any IDs that the commands need.
 func (v View) TryCommands(by Caller, now time.Time, commands ...Command) error {
+	_, err := v.afterCommands(by, now, commands)
+	return err
+}
+
+// afterCommands is like TryCommands, but also returns the state that the commands would lead to.
+func (v View) afterCommands(by Caller, now time.Time, commands []Command) (View, error) {
 	t := v.forkAt(now)
 	t.env = Envelope{Caller: by}
 	t.position = new(positionOf(v))
@@ -69,8 +75,8 @@ func (v View) TryCommands(by Caller, now time.Time, commands ...Command) error {
 	for _, cmd := range commands {
 		t.env.Type = typeOf(cmd)
 		if err := t.applyCommand(cmd); err != nil {
-			return err
+			return View{}, err
 		}
 	}
-	return nil
+	return t.view(), nil
 }

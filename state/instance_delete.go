@@ -16,9 +16,14 @@ type DeleteInstance struct {
 	// kept if the volume had a different policy within the last week. Otherwise, anyone who can change the policy could
 	// permanently erase a volume with two requests.
 	IsFinal bool `cbor:"720,keyasint,omitempty"`
+	// IsTask must be set to delete one task of an array. Without it, a task is refused like any other part of a job.
+	IsTask bool `cbor:"1140,keyasint,omitempty" since:"2"`
 }
 
 func (c *DeleteInstance) apply(t *entryTx) error {
+	if c.IsTask {
+		return t.arrays.deleteTask(c.ID)
+	}
 	if err := t.instances.refusePart(c.ID); err != nil {
 		return err
 	}

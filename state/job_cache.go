@@ -92,8 +92,11 @@ func (v View) cacheID(inst *model.Instance, incarnation uint64) string {
 }
 
 // owner returns the first part of a cache ID, which identifies the workspace and user.
-func (c *cacheClear) owner() string {
-	return fmt.Sprintf("%.8x", sha256.Sum256(memdb.Key(c.Workspace, c.User)))
+func (c *cacheClear) owner() string { return CacheOwner(c.Workspace, c.User) }
+
+// CacheOwner returns the first part of the IDs of a user's caches in a workspace.
+func CacheOwner(workspaceID, user string) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256(memdb.Key(workspaceID, user)))
 }
 
 // generation returns the second part of a cache ID, which changes with every ClearCaches.

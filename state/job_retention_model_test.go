@@ -97,6 +97,11 @@ func mayPurge(before, after View, v *model.Volume, cmd Command) bool {
 		if slices.ContainsFunc(c.Volumes, func(r model.VolumeReport) bool { return r.ID == v.ID && r.IsEmpty }) {
 			return true
 		}
+		if owner != nil && owner.JobArray != nil { // a user may have deleted the task while it was running
+			if position, _ := owner.JobArray.Layout().Position(v.Instance); owner.JobArray.IsDeleted(position) {
+				return true
+			}
+		}
 	}
 	first := after.Run(v.ID)
 	return owner != nil && owner.Desired == model.DesiredDeleted || first != nil && first.Phase.IsTerminal() && !hasStarted(first) && first.ExitCode == nil

@@ -78,6 +78,11 @@ func DiskID(run, volume string) string {
 	return cmp.Or(volume, temporaryPrefix+run)
 }
 
+// RunOfTemporary returns the run that a temporary disk is for. ok is false for a volume.
+func RunOfTemporary(disk string) (run string, ok bool) {
+	return strings.CutPrefix(disk, temporaryPrefix)
+}
+
 // IsTemporary reports whether the disk is deleted with its run's container.
 func IsTemporary(disk string) bool { return strings.HasPrefix(disk, temporaryPrefix) }
 

@@ -217,14 +217,15 @@ func (d *Disk) Readiness() model.Readiness {
 		return model.Readiness{
 			Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk has less than %s free", words.Size(3*markMiB)).
-				Advise("Free up disk space. Containers will be frozen if free space drops below %s",
+				Advise("Containers will be frozen if free space drops below %s. To see what fills the disk: `berth df`",
 					words.Size(markMiB)),
 		}
 	case diskFull, diskExhausted:
 		return model.Readiness{
 			Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk is full; containers are frozen").
-				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*markMiB)),
+				Advise("Containers will resume once %s is free. To see what fills the disk: `berth df`",
+					words.Size(2*markMiB)),
 		}
 	}
 	return model.Readiness{Ready: true}
@@ -244,6 +245,6 @@ func (w *SpaceWatch) Problem(dir string, s DiskSpace) string {
 	if !w.low {
 		return ""
 	}
-	return fmt.Sprintf("disk for %s has less than %s free. Delete files or unused images and volumes",
+	return fmt.Sprintf("disk for %s has less than %s free. To see what fills it: berth df",
 		dir, words.Bytes(limit))
 }

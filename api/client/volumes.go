@@ -142,3 +142,17 @@ func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), 
 		pause = min(pause*3/2, pullPollInterval)
 	}
 }
+
+// Disks returns what fills each node's disk. ListOptions.Node selects one node.
+func (c *Client) Disks() Collection[model.DiskUsage] { return collection[model.DiskUsage](c, "disks") }
+
+// PreviewDeletion returns what a change to a workspace would delete. It changes nothing.
+func (c *Client) PreviewDeletion(
+	ctx context.Context, workspace string, r model.DeletionRequest,
+) (*model.DeletionPreview, error) {
+	return requestObject[model.DeletionPreview](ctx, c, request{
+		method: http.MethodPost,
+		path:   path("workspaces", workspace, "preview-deletion"),
+		body:   r,
+	})
+}

@@ -95,8 +95,8 @@ func (c *Client) Wait(
 	}
 }
 
-// hasReached reports whether an instance is in the given phase. It's always false for "deleted", because an instance
-// counts as deleted only once the daemon no longer returns it.
+// hasReached reports whether an instance is in the given phase. An instance counts as "deleted" only once the
+// daemon no longer returns it, except for an array's task, which stays for as long as the array.
 func hasReached(inst *model.Instance, phase string) bool {
 	switch phase {
 	case "running":
@@ -104,6 +104,8 @@ func hasReached(inst *model.Instance, phase string) bool {
 		return inst.Status == model.StatusRunning && inst.Desired == model.DesiredRunning && !stopping
 	case "stopped":
 		return inst.Status == model.StatusStopped
+	case "deleted":
+		return inst.Status == model.StatusDeleted && inst.Desired == model.DesiredStopped
 	}
 	return false
 }

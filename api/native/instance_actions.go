@@ -45,7 +45,7 @@ func registerInstanceActions(r *api.Router) {
 		"Postpone the idle timeout and automatic deletion of an instance, job, array or gang",
 		keepInstance, api.Conditional)
 	api.AddObject(r, "DELETE /instances/{id}", "delete-instance",
-		"Delete an instance. Its ID remains valid until its run has finished",
+		"Delete an instance, job or array task. Its ID remains valid until its run has finished",
 		onInstance(DeleteCommand), api.Conditional)
 }
 
@@ -92,7 +92,7 @@ func restartInstance(ctx context.Context, v *api.View, in *restartInput) (*model
 
 // DeleteCommand builds the command that deletes an instance.
 func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
-	return &state.DeleteInstance{ID: inst.ID}, nil
+	return &state.DeleteInstance{ID: inst.ID, IsTask: inst.IsTask()}, nil
 }
 
 // FinalDeleteCommand is like DeleteCommand, but an instance with the "delete" storage policy leaves no data behind.

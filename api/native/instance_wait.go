@@ -86,7 +86,8 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 func checkPhase(inst *model.Instance, run *model.Run, phase string) (bool, error) {
 	switch model.Desired(phase) {
 	case model.DesiredDeleted:
-		return false, nil // the instance still exists; waitForInstance notices when it's gone
+		// A deleted task stays for as long as its array. For anything else, waitForInstance notices when it's gone.
+		return inst.Status == model.StatusDeleted && inst.Desired == model.DesiredStopped, nil
 	case model.DesiredStopped:
 		if inst.Status == model.StatusStopped {
 			return true, nil

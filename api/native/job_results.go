@@ -83,14 +83,13 @@ func findResultsOfParts(ctx context.Context, v *api.View, parent *model.Instance
 	if parent.JobArray != nil {
 		layout = parent.JobArray.Layout()
 	}
-	containersPerTask := max(1, parent.Size) // each task can be a gang
 
 	var jobs []model.Instance
 	for _, part := range state.ContainersOf(v, parent) {
 		shown := *part
 		if layout != nil {
-			task := len(jobs) / containersPerTask
-			shown.Values = layout.Values(task)
+			position, _ := layout.Position(part.ID)
+			shown.Values = layout.Values(position)
 		}
 		addLatestRun(v, &shown)
 		jobs = append(jobs, shown)

@@ -81,10 +81,10 @@ func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 		Kind:     "node",
 		ID:       n.ID,
 		Name:     n.Name,
-		More:     "berth job prune --older-than 30d --dry-run",
+		More:     "berth df " + n.Name,
 	}
 	warn(s, about, message.New(
 		"node %s has only %s of storage left for new runs; finished jobs and stopped instances are using %s",
 		n.Name, words.Size(n.Free.StorageMiB), words.Size(idleMiB)).
-		Advise("To find old jobs: `%s`", about.More))
+		Advise("To see what fills it: `%s`", about.More))
 }

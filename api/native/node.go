@@ -5,6 +5,7 @@ import (
 
 	"berth/api"
 	"berth/api/images"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -48,7 +49,10 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 		shown.Volumes = describeNodeVolumes(v, n)
 		if n.DrainsVolumes {
 			shown.BackupsLeft, shown.Stuck = v.DescribeDrain(n.ID, v.Now())
-			shown.Stuck = shown.Stuck[:min(len(shown.Stuck), maxStuckEntries)]
+			if len(shown.Stuck) > maxStuckEntries {
+				const named = maxStuckEntries - 1
+				shown.Stuck = append(shown.Stuck[:named], words.Count(len(shown.Stuck)-named, "more item"))
+			}
 		}
 	}
 

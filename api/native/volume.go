@@ -21,7 +21,7 @@ type listVolumesInput struct {
 	api.Scope
 	api.Paging
 	Instance string `query:"instance" doc:"filter by instance or array task ID; an array or gang includes its tasks or ranks"`
-	Detached bool   `query:"detached" doc:"only volumes that aren't attached to an instance"`
+	Detached bool   `query:"detached" doc:"only volumes that belong to no instance or array task"`
 }
 
 // VolumeTarget identifies a volume in a request's path.
@@ -112,14 +112,10 @@ func isVolumeListed(v *api.View, in *listVolumesInput, volume *model.Volume) boo
 	if in.Instance != "" {
 		return !isTemporary // the candidates are the volumes of the instance and of its tasks or ranks
 	}
-	if volume.Array == "" {
-		return true
-	}
 
-	// An array can have thousands of tasks, so their volumes would flood the list. Show only those that no longer
-	// belong to a task, because the instance filter can't find them.
-	belongsToTask := volume.Instance != ""
-	return !belongsToTask && !isTemporary
+	// A finished task's volume is only detached until the task runs again. Clients offer detached volumes for reuse and
+	// prune them, which would take a sweep's results.
+	return !in.Detached || volume.Array == "" || (!volume.BelongsToTask() && !isTemporary)
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {

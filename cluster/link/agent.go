@@ -179,6 +179,14 @@ func (a *agent) MetricsHistory(ctx context.Context, id string) (model.MetricsHis
 	return ask[model.MetricsHistory](ctx, a, pathHistory, id)
 }
 
+// maxDiskFilesResponse is enough for a million volumes and logs.
+const maxDiskFilesResponse = 64 << 20
+
+func (a *agent) DiskFiles(ctx context.Context) (files model.DiskFiles, err error) {
+	err = call(ctx, a.bulk, pathDiskFiles, maxDiskFilesResponse, empty{}, &files)
+	return files, err
+}
+
 func (a *agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error) {
 	return ask[[]jobmetrics.Summary](ctx, a, pathRunMetrics, request)
 }

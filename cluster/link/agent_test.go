@@ -341,6 +341,10 @@ func testImages(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if metrics, err := agent.RunMetrics(t.Context(), ofLoss); err != nil || !cmp.Equal(metrics, wantMetrics) {
 		t.Errorf("metrics %v, %v", metrics, err)
 	}
+	wantFiles, _ := (&fakeAgent{}).DiskFiles(t.Context())
+	if files, err := agent.DiskFiles(t.Context()); err != nil || !cmp.Equal(files, wantFiles) {
+		t.Errorf("DiskFiles returned %+v, %v", files, err)
+	}
 	wantHistory, _ := (&fakeAgent{}).MetricsHistory(t.Context(), "r1")
 	if history, err := agent.MetricsHistory(t.Context(), "r1"); err != nil || !cmp.Equal(history, wantHistory) {
 		t.Errorf("history %v, %v", history, err)

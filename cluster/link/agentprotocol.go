@@ -34,6 +34,7 @@ const (
 	pathSamples     = "/agent/samples"
 	pathRunSamples  = "/agent/run-samples"
 	pathRunMetrics  = "/agent/run-metrics"
+	pathDiskFiles   = "/agent/disk-files"
 	pathHistory     = "/agent/metrics-history"
 
 	pathSendDisk      = "/agent/disks/send"

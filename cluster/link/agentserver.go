@@ -47,6 +47,10 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.RunMetrics(ctx, in)
 	}))
 
+	mux.Handle(pathDiskFiles, Handle(func(ctx context.Context, _ empty) (model.DiskFiles, error) {
+		return agent.DiskFiles(ctx)
+	}))
+
 	mux.Handle(pathOpenDisk, Handle(func(ctx context.Context, disk model.StoredDisk) (string, error) {
 		return agent.OpenDisk(ctx, disk)
 	}))

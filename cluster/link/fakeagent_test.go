@@ -259,6 +259,10 @@ func (a *fakeAgent) Samples(context.Context) ([]gpu.Sample, error) {
 	return []gpu.Sample{{UUID: "GPU-1", At: time.Unix(1, 5000).UTC(), Values: map[gpu.Quantity]float64{gpu.Power: 12.5}}}, nil
 }
 
+func (a *fakeAgent) DiskFiles(context.Context) (model.DiskFiles, error) {
+	return model.DiskFiles{Size: 100, Used: 60, Free: 35, Volumes: map[string]int64{"v1": 50}}, nil
+}
+
 func (a *fakeAgent) RunMetrics(_ context.Context, in jobmetrics.Request) ([]jobmetrics.Summary, error) {
 	s := metricsfile.Parse([]byte(`{"loss": [2, NaN], "accuracy": [0.5, 0.6]}`)).WithCurve(in.Curve)
 	s.Run = in.Runs[0]

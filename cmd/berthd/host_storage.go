@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
@@ -120,6 +121,11 @@ func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 		unwritten, unwrittenErr := p.runtime.UnwrittenBytes() // containers' writes that are still in the page cache
 		return hostcheck.DiskSpace{Free: free - unwritten, Total: total}, errors.Join(freeErr, unwrittenErr)
 	}, nil
+}
+
+// imageBytes returns the space that images take on the disk of the volumes, by their scope.
+func (p *components) imageBytes(ctx context.Context) (map[string]int64, error) {
+	return p.runtime.BytesByScope(ctx, p.storage.dir)
 }
 
 // watchDisk returns a function that describes the problem if the disk that holds dir is nearly full. The function

@@ -203,6 +203,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		MaxLogBytes:      settings.MaxLogBytes,
 		DNSProblem:       p.network.DNSProblem,
 		DiskProblem:      watchDisk(c.DataDir),
+		ImageBytes:       p.imageBytes,
 		Interfaces:       findInterfaces,
 		Crash:            crashPoint(), // nil except in test builds
 		OnClusterVersion: p.onClusterVersion,

@@ -132,8 +132,12 @@ var commandExceptions = []exception{
 	},
 	{
 		why:    "settings, retention and ownership belong to the whole job",
-		rows:   []string{"set, part", "keep, part", "rm, part", "transfer, part"},
+		rows:   []string{"set, part", "keep, part", "transfer, part"},
 		shapes: withParts, instead: `exit code 5: .*(the whole job \(train\)|berth \w+ train )`,
+	},
+	{
+		why:  "a task can be deleted, but a gang needs all of its ranks",
+		rows: []string{"rm, part"}, shapes: withRanks, instead: `exit code 5: .*the whole job \(train\)`,
 	},
 }
 
@@ -141,7 +145,7 @@ const asksForPart = `^[a-z -]+ train[ :.].*Specify a (task|rank), e.g. .*train[_
 
 // otherCommands are the commands and command groups that don't act on a job.
 var otherCommands = []string{
-	"admin", "agents", "basics", "cache", "completion", "context", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
+	"admin", "agents", "basics", "cache", "completion", "context", "df", "help", "image", "init", "key", "login", "logout", "man", "member", "notify", "project",
 	"secret", "share", "sleep", "ssh-config", "ssh-key", "status", "sync", "template", "version", "volume ls", "volume prune", "whoami", "workspace",
 }
 

@@ -8,7 +8,7 @@ export const gangId = ({ group, id }: Instance) => group ?? id;
 
 /**
  * Reports whether an instance is part of a larger job: a rank of a gang, or a task of an array (a set of similar,
- * independent jobs). Such a part can only be started and stopped.
+ * independent jobs). Such a part can only be started and stopped, and a whole task can be deleted.
  */
 export const isPart = ({ array, group }: Instance) => !!(array ?? group);
 

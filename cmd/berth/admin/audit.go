@@ -41,11 +41,11 @@ Add --file to also verify the records exported by history.audit_export.`,
 				return cli.Usagef("--file requires --verify")
 			}
 
-			records, err := latestAudit(c.Context(), cl, o, last)
+			records, err := latestAudit(c.Context(), cl, o, withOneMore(last))
 			if err != nil {
 				return err
 			}
-			return output.PrintList(a.Printer, auditView(cli.NewNameResolver(c.Context(), cl)), records)
+			return printLatest(a, c, auditView(cli.NewNameResolver(c.Context(), cl)), records, last)
 		}),
 	}
 	c.Flags().IntVarP(&last, "last", "n", 50, "number of records to show (0 for all)")

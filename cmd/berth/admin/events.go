@@ -95,12 +95,12 @@ prints one event per line.`,
 				return followEvents(c.Context(), a, cl, filter, last, timeout)
 			}
 
-			events, err := latestEvents(c.Context(), cl, object, last)
+			events, err := latestEvents(c.Context(), cl, object, withOneMore(last))
 			if err != nil {
 				return err
 			}
 			names := cli.NewNameResolver(c.Context(), cl)
-			return output.PrintList(a.Printer, eventView(names), events)
+			return printLatest(a, c, eventView(names), events, last)
 		}),
 	}
 
@@ -111,6 +111,31 @@ prints one event per line.`,
 	c.Flags().StringVar(&instance, "instance", "", "filter by instance")
 	c.Flags().StringVar(&object, "object", "", "filter by object ID, e.g. a run, node or workspace ID")
 	return c
+}
+
+// withOneMore returns how many items to fetch for --last, so that printLatest can tell whether there are older ones.
+func withOneMore(last int) int {
+	if last <= 0 {
+		return last
+	}
+	return last + 1
+}
+
+// printLatest prints the last items of a list, or all of them if last is 0. If the default of --last cuts the list off,
+// it says so.
+func printLatest[T any](a *cli.App, c *cobra.Command, view output.View[T], items []T, last int) error {
+	cutOff := last > 0 && len(items) > last
+	if cutOff {
+		items = items[len(items)-last:]
+	}
+	if err := output.PrintList(a.Printer, view, items); err != nil {
+		return err
+	}
+
+	if cutOff && !c.Flags().Changed("last") {
+		a.PrintNote("Showing only the last %d. To see all, add --last 0", last)
+	}
+	return nil
 }
 
 // latestEvents returns the most recent events, oldest first. It returns at most last events, or all of them if last is

@@ -79,5 +79,8 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 	if len(lost) == 0 {
 		return "", nil
 	}
+	if omitted := len(lost) - maxNamedVolumes; omitted > 0 {
+		lost = append(lost[:maxNamedVolumes], "and "+words.Count(omitted, "more volume"))
+	}
 	return ", along with the data in " + strings.Join(lost, ", "), nil
 }

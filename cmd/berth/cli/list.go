@@ -50,6 +50,9 @@ func ShowList[T any](
 	if v.Notes != nil && a.IsForPeople() {
 		printNotes(a, v, items)
 	}
+	if v.Total != nil && len(items) > 0 && a.IsForPeople() && !a.NoHeaders {
+		a.PrintNote("%s", v.Total(items))
+	}
 	return nil
 }
 

@@ -52,6 +52,7 @@ Exit codes:
 			admin.ImageCommand(a),
 			workload.TemplateCommand(a),
 			workload.VolumeCommand(a),
+			workload.DiskUsageCommand(a),
 			workload.ShareCommand(a),
 			workload.CacheCommand(a),
 			tenancy.SecretCommand(a),
@@ -91,7 +92,7 @@ Exit codes:
 	cli.SetScope(root, cli.ScopeHost,
 		"login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
 	cli.SetScope(root, cli.ScopeCluster,
-		"status", "queue", "admin", "template", "whoami", "version",
+		"status", "queue", "df", "admin", "template", "whoami", "version",
 		"workspace ls", "workspace create", "workspace set", "workspace kill-switch",
 		"key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger")

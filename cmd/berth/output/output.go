@@ -26,6 +26,9 @@ type View[T any] struct {
 
 	// Notes, if not nil, returns lines to show below a list's table.
 	Notes func(*T) []string
+
+	// Total, if not nil, returns a line that sums up a list that isn't empty.
+	Total func([]T) string
 }
 
 // NameOf returns the name of an object.

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strconv"
 	"strings"
 
@@ -177,6 +178,7 @@ node's own setting decides.`
 
 func workspaceSetCommand(a *cli.App) *cobra.Command {
 	var change model.UpdateWorkspaceRequest
+	var dryRun bool
 	c := &cobra.Command{
 		Use:   "set SLUG",
 		Short: "Change a workspace's settings and limits",
@@ -185,6 +187,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
   berth workspace set vision --daily-budget 100 --user-daily-budget 12.50
   berth workspace set vision --spending-limit none
   berth workspace set vision --max-duration 2d --idle-timeout 2h
+  berth workspace set vision --retention 30d --dry-run
   berth workspace set course --pools teaching`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if err := cli.RejectBoth(c, "name", "no-name"); err != nil {
@@ -192,6 +195,14 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 			}
 			if err := cli.RequireChange(c, change); err != nil {
 				return err
+			}
+			if dryRun {
+				retention := model.UpdateWorkspaceRequest{Retention: change.Retention, KeepsJobFiles: change.KeepsJobFiles}
+				if !reflect.DeepEqual(change, retention) {
+					return cli.Usagef("--dry-run can only be combined with --retention")
+				}
+				request := model.DeletionRequest{Retention: change.Retention, KeepsJobFiles: change.KeepsJobFiles}
+				return a.ShowDeletion(c.Context(), cl, args[0], request)
 			}
 
 			w, err := cl.Workspaces.Update(c.Context(), args[0], change, 0 /* ifIndex */)
@@ -255,5 +266,6 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.IsDefault)
 	addRetentionFlag(c, &change.Retention, &change.KeepsJobFiles)
+	f.BoolVar(&dryRun, "dry-run", false, "show what --retention would delete sooner, with sizes, and change nothing")
 	return c
 }

@@ -38,7 +38,7 @@ start. This can't be undone, so you're asked to confirm. In scripts, add --yes.`
 }
 
 func workspaceRemoveCommand(a *cli.App) *cobra.Command {
-	var loseVolumes bool
+	var loseVolumes, dryRun bool
 	c := &cobra.Command{
 		Use:   "rm SLUG",
 		Short: "Delete a workspace and its instances",
@@ -51,6 +51,11 @@ their storage policy. To keep them, use berth workspace archive instead. Costs s
 ledger under the workspace ID.`,
 		Example: `  berth workspace rm vision --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if dryRun {
+				request := model.DeletionRequest{Workspace: true, LoseVolumes: loseVolumes}
+				return a.ShowDeletion(c.Context(), cl, args[0], request)
+			}
+
 			describeEffects := affectedRunsText
 			if loseVolumes {
 				describeEffects = lostRunsAndFilesText
@@ -70,6 +75,7 @@ ledger under the workspace ID.`,
 
 	c.Flags().BoolVar(&loseVolumes, "lose-volumes", false,
 		"delete the workspace even if it has volumes (their data is lost)")
+	cli.AddDeletionDryRunFlag(c, &dryRun)
 	return a.WithYesFlag(c)
 }
 

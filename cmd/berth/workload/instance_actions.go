@@ -156,7 +156,7 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		}
 
 		own := inst.Owner == me.User
-		losesWork := act.targetPhase == "deleted" && (inst.Status == model.StatusRunning || inst.JobArray != nil)
+		losesWork := act.targetPhase == "deleted" && (inst.Status == model.StatusRunning || inst.JobArray != nil || inst.IsTask())
 		if own && !losesWork {
 			continue
 		}
@@ -169,6 +169,9 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 		}
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			question = "Delete it and the results of all its tasks?"
+		}
+		if inst.IsTask() && act.targetPhase == "deleted" {
+			question = "Delete it and its results?"
 		}
 		if !own {
 			subject += " belongs to " + inst.Owner + " and"

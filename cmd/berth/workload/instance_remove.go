@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -13,20 +14,74 @@ import (
 )
 
 func instanceRemoveCommand(a *cli.App) *cobra.Command {
-	return instanceActionCommand(a, cobra.Command{
+	c := instanceActionCommand(a, cobra.Command{
 		Use:   "rm NAME...",
 		Short: "Delete instances or jobs",
 		Long: `Delete instances or jobs. Each volume is kept or deleted according to its storage policy.
 If it's kept, you're told for how long and how to reuse it. An array's files are always
 deleted immediately.
 
-In a terminal, you're asked before a running instance or an array is deleted. In scripts,
-deleting an array requires --yes.
+You can also delete one task of a sweep or array, such as tune_3. It loses its files and
+logs, and leaves the ranking and the results. Its outcome still counts for dependent jobs.
+
+In a terminal, you're asked before a running instance, an array or a task is deleted. In
+scripts, deleting an array or a task requires --yes.
 
 Backups of deleted volumes are kept for up to 7 days (see berth volume backups).`,
 		Example: `  berth rm demo
-  berth rm demo --yes --wait`,
+  berth rm demo --yes --wait
+  berth rm tune_3 tune_7 --dry-run`,
 	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
+
+	var dryRun bool
+	cli.AddDeletionDryRunFlag(c, &dryRun)
+	remove := c.RunE
+	preview := a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		return previewEach(c.Context(), a, args, func(ref string) ([]model.Deletion, error) {
+			return previewInstanceRemoval(c.Context(), cl, ref)
+		})
+	})
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if dryRun {
+			return preview(c, args)
+		}
+		return remove(c, args)
+	}
+	return c
+}
+
+// previewEach prints what deleting several objects would delete. Like the deletion, it goes on after an error.
+func previewEach(
+	ctx context.Context, a *cli.App, refs []string, previewOne func(ref string) ([]model.Deletion, error),
+) error {
+	var all model.DeletionPreview
+	err := cli.ForEach(ctx, refs, func(ref string) error {
+		items, err := previewOne(ref)
+		for _, item := range items {
+			if !slices.Contains(all.Items, item) { // two names can mean the same object
+				all.Add(item)
+			}
+		}
+		return err
+	})
+	return errors.Join(a.PrintDeletion(&all), err)
+}
+
+// previewInstanceRemoval returns what berth rm would delete for an instance, job or task.
+func previewInstanceRemoval(ctx context.Context, cl *client.Client, ref string) ([]model.Deletion, error) {
+	inst, err := cl.Instances.Get(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	preview, err := cl.PreviewDeletion(ctx, inst.Workspace, model.DeletionRequest{Instances: []string{inst.ID}})
+	if err != nil {
+		return nil, err
+	}
+
+	if len(preview.Items) == 0 && inst.Status != model.StatusDeleted { // a task without a volume
+		return []model.Deletion{{ID: inst.ID, Name: inst.Name, Owner: inst.Owner}}, nil
+	}
+	return preview.Items, nil
 }
 
 // deleteInstance returns an action that deletes an instance and prints how to get its files back.
@@ -41,6 +96,9 @@ func deleteInstance(a *cli.App) actionFunc {
 		// has already asked. In a script, ConfirmEffects can't ask, and returns an error that says to add --yes.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
+		}
+		if before.IsTask() && !a.Yes && !a.IsInteractive() {
+			return nil, a.ConfirmEffects([]string{"this deletes the results of " + before.Name}, "Delete?")
 		}
 
 		inst, err := cl.DeleteInstance(ctx, ref)

@@ -73,7 +73,7 @@ backups are kept for up to 7 days.`,
 	c.Flags().Var(statusFlag, "status", "only jobs with this status: SUCCEEDED, CANCELLED or FAILED")
 	c.Flags().StringVar(&f.owner, "user", "",
 		"prune this user's jobs, or * for everyone's (workspace owners and admins only)")
-	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the jobs without deleting them")
+	cli.AddDeletionDryRunFlag(c, &f.dryRun)
 	return a.WithYesFlag(c)
 }
 
@@ -83,12 +83,24 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 		return err
 	}
 
+	preview, err := previewPruning(ctx, cl, jobs)
+	if err != nil {
+		return err
+	}
+	if f.dryRun && a.IsMachineReadable() {
+		return a.PrintDeletion(preview)
+	}
+
+	sizes := map[string]int64{} // in MiB, by job
+	for _, item := range preview.Items {
+		sizes[item.ID] = item.SizeMiB
+	}
 	for _, j := range jobs {
-		a.PrintLine("%s (%s): %s %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt))
+		a.PrintLine("%s (%s): %s %s, %s", j.Name, j.Owner, j.JobStatus(), output.Ago(j.EndedAt), words.Size(sizes[j.ID]))
 	}
 
 	count := words.Count(len(jobs), "job")
-	effect := count + " would be deleted, including volumes, logs and results"
+	effect := count + " would be deleted, including volumes, logs and results, to free " + cli.FreedSpaceText(preview)
 	if len(jobs) == 0 {
 		effect = "No jobs to prune"
 	}
@@ -121,6 +133,22 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 
 	a.PrintLine("%s deleted", count)
 	return nil
+}
+
+// previewPruning returns what pruning jobs would delete. They're all in one workspace.
+func previewPruning(ctx context.Context, cl *client.Client, jobs []model.Instance) (*model.DeletionPreview, error) {
+	const batchSize = 10_000 // keeps a request below the limit on its size
+
+	var all model.DeletionPreview
+	for batch := range slices.Chunk(jobs, batchSize) {
+		ids := output.Map(batch, func(j model.Instance) string { return j.ID })
+		preview, err := cl.PreviewDeletion(ctx, batch[0].Workspace, model.DeletionRequest{PruneJobs: ids})
+		if err != nil {
+			return nil, err
+		}
+		all.Add(preview.Items...)
+	}
+	return &all, nil
 }
 
 // selectJobs returns the finished jobs that match the flags.

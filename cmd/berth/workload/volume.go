@@ -47,6 +47,7 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 				return n.InWorkspace(v.Workspace, v.Message)
 			}},
 		},
+		Total: volumeTotals,
 		Detail: func(v *model.Volume) []output.Section {
 			return []output.Section{
 				{Label: "ID", Text: v.ID},
@@ -69,6 +70,19 @@ func (l *listFlags) volumeView(n *cli.NameResolver) output.View[model.Volume] {
 			}
 		},
 	}
+}
+
+// volumeTotals adds up the columns SIZE and ON DISK.
+func volumeTotals(volumes []model.Volume) string {
+	var sizeMiB, onDiskMiB int64
+	for i := range volumes {
+		sizeMiB += volumes[i].SizeMiB
+		if !volumes[i].IsLost() {
+			onDiskMiB += volumes[i].PromisedMiB()
+		}
+	}
+	return fmt.Sprintf("Total: %s, %s on disk (%s requested)",
+		words.Count(len(volumes), "volume"), words.Size(onDiskMiB), words.Size(sizeMiB))
 }
 
 // spaceOnDisk returns the space that a volume occupies on its node.
@@ -95,7 +109,7 @@ func volumeState(v *model.Volume) string {
 		return fmt.Sprintf("restoring %d%%", v.Incoming.Percent())
 	case v.ShowsBackup != "": // a temporary volume with a backup's files
 		return "backup view"
-	case v.Detached:
+	case v.Detached && !v.BelongsToTask():
 		return "detached"
 	case !v.OnDisk: // the node hasn't created it yet
 		return "planned"
@@ -194,10 +208,11 @@ func volumeListCommand(a *cli.App) *cobra.Command {
 the same name, refer to them by ID (see -o wide).
 
 SIZE is the requested size. ON DISK is the space taken on the node: the full size while
-the volume is in use, otherwise just the size of its files.
+the volume is in use, otherwise just the size of its files. For totals by node and user,
+see berth df.
 
 States:
-  attached     belongs to an instance
+  attached     belongs to an instance, a job or a task of a sweep
   detached     its instance was deleted; expires unless you keep it (berth keep) or
                reuse it (berth up --volume)
   moving       being moved to another node
@@ -221,7 +236,7 @@ func volumeGetCommand(a *cli.App) *cobra.Command {
 }
 
 func volumeRemoveCommand(a *cli.App) *cobra.Command {
-	var purge bool
+	var purge, dryRun bool
 	c := &cobra.Command{
 		Use:   "rm NAME[@WHEN]...",
 		Short: "Delete detached volumes or individual backups",
@@ -235,6 +250,11 @@ to restore the volume as it was 24 hours ago.`,
   berth volume rm nb@2026-12-29T14:30`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if dryRun {
+				return previewEach(c.Context(), a, args, func(ref string) ([]model.Deletion, error) {
+					return previewVolumeRemoval(c.Context(), cl, ref)
+				})
+			}
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				if namesBackup(ref) {
 					return removeBackup(c.Context(), a, cl, ref)
@@ -244,7 +264,34 @@ to restore the volume as it was 24 hours ago.`,
 		}),
 	}
 	c.Flags().BoolVar(&purge, "purge", false, "also delete the backups immediately (cluster admins only)")
+	cli.AddDeletionDryRunFlag(c, &dryRun)
 	return a.WithYesFlag(c)
+}
+
+// previewVolumeRemoval returns what berth volume rm would delete for a volume or a backup.
+func previewVolumeRemoval(ctx context.Context, cl *client.Client, ref string) ([]model.Deletion, error) {
+	if namesBackup(ref) {
+		backup, err := findOnlyBackup(ctx, cl, ref)
+		if err != nil {
+			return nil, err
+		}
+		return []model.Deletion{{ID: backup.ID, Name: ref, SizeMiB: backup.StoredMiB}}, nil
+	}
+
+	// An ID works in any workspace.
+	workspace, err := cli.WorkspaceRef(ctx, cl, nil)
+	if volume := volumeWithID(ctx, cl, ref); volume != nil {
+		workspace, err = volume.Workspace, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	preview, err := cl.PreviewDeletion(ctx, workspace, model.DeletionRequest{Volumes: []string{ref}})
+	if err != nil {
+		return nil, err
+	}
+	return preview.Items, nil
 }
 
 func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string, purge bool) error {
@@ -259,7 +306,8 @@ func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string
 }
 
 func volumePruneCommand(a *cli.App) *cobra.Command {
-	return a.WithYesFlag(&cobra.Command{
+	var dryRun bool
+	c := &cobra.Command{
 		Use:   "prune",
 		Short: "Delete all detached volumes",
 		Long: `Delete your detached volumes in this workspace, along with their data. These are left over
@@ -268,47 +316,48 @@ this deletes everyone's detached volumes.
 
 Volumes that are waiting for their node to come back are skipped. Backups are kept for
 up to 7 days.`,
-		Example: `  berth volume prune`,
-		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			return pruneDetachedVolumes(c.Context(), a, cl)
+		Example: `  berth volume prune --dry-run
+  berth volume prune`,
+		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, workspace string, _ []string) error {
+			// The preview selects the volumes, so a dry run can't differ from the real one.
+			preview, err := cl.PreviewDeletion(c.Context(), workspace, model.DeletionRequest{PruneVolumes: true})
+			if err != nil {
+				return err
+			}
+			if dryRun {
+				return a.PrintDeletion(preview)
+			}
+			return pruneVolumes(c.Context(), a, cl, preview)
 		}),
-	})
+	}
+	cli.AddDeletionDryRunFlag(c, &dryRun)
+	return a.WithYesFlag(c)
 }
 
-func pruneDetachedVolumes(ctx context.Context, a *cli.App, cl *client.Client) error {
-	// Skip volumes that are waiting for their node to come back, because they may hold files that no one has seen yet.
-	listPrunable := listDetached.Only(func(v *model.Volume) bool { return !v.AwaitsNode })
-	volumes, err := listPrunable(ctx, cl)
-	if err != nil {
-		return err
-	}
-	if len(volumes) == 0 {
+// pruneVolumes deletes the volumes that a preview has selected.
+func pruneVolumes(ctx context.Context, a *cli.App, cl *client.Client, preview *model.DeletionPreview) error {
+	if len(preview.PrunedVolumes)+preview.SkippedVolumes == 0 {
 		a.PrintLine("No detached volumes")
 		return nil
 	}
 
-	if !a.Yes {
-		count := words.Count(len(volumes), "detached volume")
-		if err := a.Confirm("Delete %s, including all data?", count); err != nil {
+	if !a.Yes && len(preview.PrunedVolumes) > 0 {
+		count := words.Count(len(preview.PrunedVolumes), "detached volume")
+		if err := a.Confirm("Delete %s (%s), including all data?", count, cli.FreedSpaceText(preview)); err != nil {
 			return err
 		}
 	}
 
-	denied := 0
-	for _, v := range volumes {
-		err := cl.Volumes.Delete(ctx, v.ID)
-		switch {
-		case model.CodeOf(err) == model.CodeDenied:
-			denied++
-		case err != nil:
+	for _, id := range preview.PrunedVolumes {
+		if err := cl.Volumes.Delete(ctx, id); err != nil {
 			return err
 		}
 	}
 
-	a.PrintLine("Deleting %s", words.Count(len(volumes)-denied, "volume"))
-	if denied > 0 {
+	a.PrintLine("Deleting %s", words.Count(len(preview.PrunedVolumes), "volume"))
+	if preview.SkippedVolumes > 0 {
 		a.PrintLine("Skipped %s owned by other users (requires workspace owner or admin rights)",
-			words.Count(denied, "volume"))
+			words.Count(preview.SkippedVolumes, "volume"))
 	}
 	return nil
 }

@@ -72,14 +72,14 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	return v.ID, err
 }
 
-// removeBackup deletes the backup NAME@WHEN. WHEN must be the backup's ID, or a period that contains no other backup.
+// findOnlyBackup returns the backup NAME@WHEN to delete. WHEN must be its ID, or a period that contains no other backup.
 // Elsewhere, NAME@WHEN means the latest backup as of WHEN, but here that would delete a different backup each time the
 // command is repeated.
-func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+func findOnlyBackup(ctx context.Context, cl *client.Client, ref string) (*model.Backup, error) {
 	name, when, _ := cutWhen(ref)
 	backups, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	start, end, periodErr := quantity.ParsePeriod(when, time.Now()) // fails if WHEN is an ID
@@ -91,11 +91,20 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		}
 	}
 	if len(matches) != 1 {
-		return cli.Usagef("%s must match exactly one backup (found %d)", ref, len(matches)).
+		return nil, cli.Usagef("%s must match exactly one backup (found %d)", ref, len(matches)).
 			Advise("To list backups and their IDs: `berth volume backups %s -o wide`", name)
 	}
+	return &matches[0], nil
+}
 
-	backup := matches[0]
+// removeBackup deletes the backup NAME@WHEN.
+func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
+	backup, err := findOnlyBackup(ctx, cl, ref)
+	if err != nil {
+		return err
+	}
+
+	name, _, _ := cutWhen(ref)
 	at := words.ExactTime(backup.CreatedAt)
 	if err := a.ConfirmOnTerminal("Delete the backup of %s from %s?", name, at); err != nil {
 		return err

@@ -25,6 +25,24 @@ type disks struct {
 // Disks implements [model.NodeService].
 func (h *Host) Disks() model.DiskService { return disks{host: h} }
 
+// DiskFiles implements [model.NodeService]. The simulated disk holds nothing but the node's volumes.
+func (h *Host) DiskFiles(context.Context) (model.DiskFiles, error) {
+	view := h.Cluster.View()
+	files := model.DiskFiles{Volumes: map[string]int64{}}
+	for v := range view.NodeVolumes(h.ID) {
+		if v.OnDisk {
+			files.Volumes[v.FileID()] = v.PromisedMiB() << 20
+			files.Used += v.PromisedMiB() << 20
+		}
+	}
+
+	if node := view.Node(h.ID); node != nil {
+		files.Size = max(files.Used, node.Facts.StorageMiB<<20)
+	}
+	files.Free = files.Size - files.Used
+	return files, nil
+}
+
 // BackupStore implements [model.NodeService]. It returns nil, because the demo's backups contain no data.
 func (h *Host) BackupStore() model.ObjectStore { return nil }
 

@@ -240,7 +240,7 @@ func (m *diskSpace) check(incoming int64) error {
 			}
 			return message.Errorf("%w: %s has %s free (minimum %s)",
 				cause, disk.path, words.Bytes(free), words.Bytes(disk.keepFree)).
-				Advise("Free up disk space, or remove images: `berth image rm IMAGE`")
+				Advise("Free up disk space (see `berth df`), or remove images: `berth image rm IMAGE`")
 		}
 		if stat.Ffree < disk.keepInodes {
 			return message.Errorf("%w: %s has %d of %d inodes free (minimum %d)",

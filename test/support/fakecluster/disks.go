@@ -27,6 +27,27 @@ const volumeDataMiB = 100
 // Disks returns the fake disk service.
 func (c *cluster) Disks() model.DiskService { return &c.disks }
 
+// DiskFiles describes a disk of 1 TiB with the volumes of all nodes, and 10 GiB of images.
+func (c *cluster) DiskFiles(context.Context) (model.DiskFiles, error) {
+	const imageBytes = 10 << 30
+	files := model.DiskFiles{
+		Size:    1 << 40,
+		Used:    imageBytes,
+		Volumes: map[string]int64{},
+		Images:  map[string]int64{"": imageBytes},
+	}
+
+	view := c.View()
+	for node := range view.Nodes() {
+		for v := range view.NodeVolumes(node.ID) {
+			files.Volumes[v.FileID()] = volumeDataMiB << 20
+			files.Used += volumeDataMiB << 20
+		}
+	}
+	files.Free = files.Size - files.Used
+	return files, nil
+}
+
 // BackupStore returns nil, because the API reads no backups.
 func (c *cluster) BackupStore() model.ObjectStore { return nil }
 

@@ -178,9 +178,9 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
             {canRestart && item("restart", "Restart")}
             {item("settings", "Edit")}
             {item("lifetime", deletionTime(instance) ? "Extend expiration" : "Set expiration")}
-            {item("remove", "Delete")}
           </>
         )}
+        {!instance.group && item("remove", "Delete")}
       </>
     );
   };

@@ -100,6 +100,7 @@ export const defaultStoragePolicy = "retain:45";
 export function filesAfterDeletion(instance: Instance): string {
   const { volume, run, job_array, gang_jobs, kind, expires_at, storage_policy } = instance;
   if (job_array) return "This also deletes the results of every job.";
+  if (instance.array) return "This deletes the task's files, logs and results. The other tasks keep theirs.";
   if (!volume && !run && !gang_jobs) return "This instance has no files.";
 
   // gang_jobs is set for a group of jobs that run together. Each of those jobs is a rank.
