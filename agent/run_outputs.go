@@ -145,6 +145,7 @@ func summarizeOutputs(outcome *outputs.Outcome, err error) model.Outputs {
 			LeftOut:      outcome.LeftOut,
 			IsIncomplete: outcome.Incomplete,
 			Shortfall:    outcome.Shortfall,
+			HasAllChosen: outcome.HasAllChosen,
 		}
 	case err != nil:
 		// Nothing is known about the outputs, so they must be neither deleted nor passed on.
@@ -199,12 +200,12 @@ func (a *Agent) copyResultsFromContainer(ctx context.Context, container string, 
 	// If any of the results are collected, mark the archive with the names of the declared ones, so that its reader
 	// can tell the two apart.
 	if running != nil && running.Collected {
-		w = archive.MarkCollected(w, running.Declared)
+		w = archive.MarkCollected(w, archive.Mark{Declared: running.Declared, Missing: running.Missing})
 		if !withCollected {
 			running = nil
 		}
 	} else if declared, hasCollected := outputs.Declared(dir); hasCollected {
-		w = archive.MarkCollected(w, declared)
+		w = archive.MarkCollected(w, archive.Mark{Declared: declared})
 	}
 	return a.CopyResults(ctx, container, running, w)
 }

@@ -131,13 +131,15 @@ func (a *Agent) ListFiles(ctx context.Context, run, path string) (files *listing
 }
 
 // CopyTo implements model.NodeService.
-func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
-	return a.files.Use(ctx, run, func(ctx context.Context) error {
+func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) (notice string, err error) {
+	err = a.files.Use(ctx, run, func(ctx context.Context) error {
 		if err := a.files.ReserveSpace(run); err != nil {
 			return err
 		}
-		return a.Server.CopyTo(ctx, run, dir, r)
+		notice, err = a.Server.CopyTo(ctx, run, dir, r)
+		return err
 	})
+	return notice, err
 }
 
 // SaveImage implements model.NodeService. Saving from a file container fails if the instance starts, or if its volume

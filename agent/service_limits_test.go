@@ -28,7 +28,8 @@ func TestOpenRequestsAreLimited(t *testing.T) {
 		"file copies": {32, func(ctx context.Context, d *daemon) error {
 			reader, writer := io.Pipe()
 			defer context.AfterFunc(ctx, func() { writer.Close() })()
-			return d.CopyTo(ctx, "run-1", "/", reader)
+			_, err := d.CopyTo(ctx, "run-1", "/", reader)
+			return err
 		}},
 		"connections": {1024, func(ctx context.Context, d *daemon) error {
 			stream, err := d.Dial(ctx, "run-1", 8888, model.PortStream)

@@ -90,7 +90,7 @@ func TestPackIsNeverStale(t *testing.T) {
 		},
 		"cp": func(t *testing.T, h *host, d *daemon) {
 			id, _ := d.OpenDisk(t.Context(), h.storedDisk("volume-1"))
-			if err := d.CopyTo(t.Context(), id, runtime.ResultsPath, strings.NewReader("")); err != nil {
+			if _, err := d.CopyTo(t.Context(), id, runtime.ResultsPath, strings.NewReader("")); err != nil {
 				t.Error(err)
 			}
 			h.writeResult(t, "volume-1", large)

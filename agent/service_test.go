@@ -167,7 +167,7 @@ func TestCopies(t *testing.T) {
 		if err := d.CopyFrom(t.Context(), "run-1", "/data", &out); err != nil || out.String() != "archive" || got != "tar-out /data: " {
 			t.Errorf("%v: %q, asked %q", err, out.String(), got)
 		}
-		if err := d.CopyTo(t.Context(), "run-1", "/data", strings.NewReader("tar")); err != nil || got != "tar-in /data: tar" {
+		if _, err := d.CopyTo(t.Context(), "run-1", "/data", strings.NewReader("tar")); err != nil || got != "tar-in /data: tar" {
 			t.Errorf("%v: asked %q", err, got)
 		}
 		if _, err := d.ListFiles(t.Context(), "run-1", "/data"); got != "list /data: " || model.CodeOf(err) != model.CodeInternal {

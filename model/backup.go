@@ -68,6 +68,8 @@ type Backup struct {
 	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
 	// IsCollected is set if the backup is of results that berth collected by itself.
 	IsCollected bool `json:"-" cbor:"1300,keyasint,omitempty"`
+	// LeftOut names the largest collected results that were too large for the backup, or is empty if it has them all.
+	LeftOut string `json:"-" cbor:"1320,keyasint,omitempty" since:"2"`
 	// IsPeriodic is set if a volume's backup was triggered only by the backup interval, not by a request or a stop.
 	IsPeriodic bool `json:"-" cbor:"41,keyasint,omitempty"`
 	// HasMetrics is set if a log's backup includes a summary of the run's metrics.

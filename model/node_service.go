@@ -63,11 +63,16 @@ type NodeService interface {
 	// CopyFrom writes a file or directory in a run's container to w as a tar archive. The names in the archive start
 	// with the last element of path. path can also be AllResults or DeclaredResults.
 	CopyFrom(ctx context.Context, run, path string, w io.Writer) error
+	// CopyResultsForBackup is like CopyFrom for AllResults on an opened disk, but includes at most maxCollectedBytes of
+	// the files that berth collected by itself. The archive's header names the rest (see archive.Mark).
+	CopyResultsForBackup(ctx context.Context, disk string, maxCollectedBytes int64, w io.Writer) error
+	// MeasureResults adds up the files that CopyFrom would write for path, which is AllResults or DeclaredResults.
+	MeasureResults(ctx context.Context, run, path string) (ResultsSize, error)
 	// ListFiles describes a file in a run's container, or a directory and its entries.
 	ListFiles(ctx context.Context, run, path string) (*listing.Listing, error)
 	// CopyTo unpacks a tar archive into an existing directory in a run's container, as the container's user. It never
-	// writes outside dir.
-	CopyTo(ctx context.Context, run, dir string, r io.Reader) error
+	// writes outside dir. If it replaces files that were written in the container, it keeps backups, and notice says so.
+	CopyTo(ctx context.Context, run, dir string, r io.Reader) (notice string, err error)
 	// RunMetrics summarizes the results of active or finished runs. Runs without results are omitted.
 	RunMetrics(ctx context.Context, request jobmetrics.Request) ([]jobmetrics.Summary, error)
 

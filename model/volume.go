@@ -70,6 +70,7 @@ type Volume struct {
 	IsBackupCurrent   bool             `json:"is_backup_current,omitempty" cbor:"-" doc:"whether the volume is unchanged since last_backup_at"`
 	ResultsBackupAt   time.Time        `json:"results_backup_at,omitzero" cbor:"-" doc:"when the job's results were backed up; omitted if the latest results have no backup"`
 	LeftOut           string           `json:"left_out,omitempty" cbor:"-" doc:"the largest files that the job wrote but that aren't among its results"`
+	NotBackedUp       string           `json:"not_backed_up,omitempty" cbor:"-" doc:"the largest results that were too large for the backup"`
 	HasPrivateResults bool             `json:"has_private_results,omitempty" cbor:"-" doc:"whether the results include files from the working directory that the caller can't read"`
 	BackupProblem     string           `json:"backup_problem,omitempty" cbor:"-" doc:"why the volume's backup is overdue"`
 	StartDir          string           `json:"start_dir,omitempty" cbor:"-" doc:"for a detached volume, the base directory for relative paths; omitted in lists"`
@@ -88,6 +89,9 @@ type Outputs struct {
 	HasNoFiles bool `json:"has_no_files,omitempty" cbor:"216,keyasint,omitempty" since:"2"`
 	// Shortfall says why the results may lack files that the user declared as results. It's empty if they have them all.
 	Shortfall string `json:"shortfall,omitempty" cbor:"1140,keyasint,omitempty" since:"2" max:"message"`
+	// HasAllChosen is set along with IsIncomplete if the results have everything that the user chose, and no model is
+	// among the outputs in LeftOut. A download of such results is complete.
+	HasAllChosen bool `json:"has_all_chosen,omitempty" cbor:"20,keyasint,omitempty" since:"2"`
 }
 
 // FileID returns the ID by which the node knows the volume. It changes with each move.

@@ -179,6 +179,8 @@ type EndBackup struct {
 	HasMetrics bool   `cbor:"6,keyasint,omitempty"`
 	IsNoRoom   bool   `cbor:"7,keyasint,omitempty"` // the backup failed because the target is full
 	AgeMS      int64  `cbor:"8,keyasint,omitempty"` // how long ago the backup's content was captured
+
+	LeftOut string `cbor:"20,keyasint,omitempty" since:"2"` // see Backup.LeftOut
 }
 
 func (c *EndBackup) apply(t *entryTx) error {
@@ -227,6 +229,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 	completed.DataMiB = c.DataMiB
 	completed.StoredMiB = c.StoredMiB
 	completed.HasMetrics = c.HasMetrics
+	completed.LeftOut = c.LeftOut
 
 	readFromOriginal := open.From == "" // as opposed to copied from another target
 	if source.IsDisk() && readFromOriginal {

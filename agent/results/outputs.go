@@ -12,7 +12,7 @@ import (
 // $BERTH_RESULTS that will become results when the job ends. volume is where the job's volume is mounted.
 func AddOutputs(s *jobmetrics.Summary, volume string) {
 	preview, _ := outputs.ReadPreview(volume) // any error is logged when the results are downloaded
-	if preview == nil {
+	if preview == nil || len(preview.Top) == 0 {
 		return
 	}
 

@@ -125,9 +125,18 @@ func (s *Server) CopyResults(ctx context.Context, run string, running *outputs.P
 	return s.runHelper(ctx, run, "results of "+run, args, streams)
 }
 
-// CopyTo unpacks a tar archive into a directory in a run's container.
-func (s *Server) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
-	return s.runHelper(ctx, run, run, []string{"tar-in", dir}, process.ExecStreams{Stdin: r})
+// CopyPartOfResults is like CopyResults for a finished job, but only writes the given files and directories.
+func (s *Server) CopyPartOfResults(ctx context.Context, run string, names []string, w io.Writer) error {
+	streams := process.ExecStreams{Stdin: archive.ListOutputs(names), Stdout: w}
+	return s.runHelper(ctx, run, "results of "+run, []string{"tar-part", runtime.ResultsPath}, streams)
+}
+
+// CopyTo unpacks a tar archive into a directory in a run's container. notice is berth-helper's message about the
+// backups that it has made, if any.
+func (s *Server) CopyTo(ctx context.Context, run, dir string, r io.Reader) (notice string, err error) {
+	out := &limitedBuffer{limit: maxHelperError}
+	err = s.runHelper(ctx, run, run, []string{"tar-in", dir}, process.ExecStreams{Stdin: r, Stdout: out})
+	return out.String(), err
 }
 
 // maxListing is how many bytes of berth-helper's output ListFiles accepts.

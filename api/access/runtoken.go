@@ -27,7 +27,7 @@ var (
 		`GET (me|queue|usage|uploads/chunks|volumes)`,
 		`GET (templates|prices|instances|runs)(/ID)?`,
 		`GET instances/ID/(explain|files|files/content|files/list|logs|metrics|results|runs|source|utilization|wait)`,
-		`GET runs/ID/results`,
+		`GET runs/ID/results(/size)?`,
 		`POST (instances|uploads)`,
 		`POST instances/ID/(again|image|restart|start|stop)`,
 		`DELETE instances/ID`,

@@ -44,6 +44,14 @@ func (c *Client) Results(ctx context.Context, run string, w io.Writer) error {
 	return c.download(ctx, request{method: http.MethodGet, path: path("runs", run, "results"), download: true}, w)
 }
 
+// ResultsSize returns the size of the files that Results would download.
+func (c *Client) ResultsSize(ctx context.Context, run string) (*model.ResultsSize, error) {
+	return requestObject[model.ResultsSize](ctx, c, request{
+		method: http.MethodGet,
+		path:   path("runs", run, "results", "size"),
+	})
+}
+
 // Upload stores the files for a new instance, given as a gzipped tar archive. The request is never retried.
 func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, error) {
 	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})

@@ -15,7 +15,8 @@ var routesWithContents = []string{
 	"/berth/v1/cluster/snapshot", "/berth/v1/instances/{id}/access", "/berth/v1/instances/{id}/exec", "/berth/v1/instances/{id}/files",
 	"/berth/v1/instances/{id}/files/content", "/berth/v1/instances/{id}/files/list", "/berth/v1/instances/{id}/forward",
 	"/berth/v1/instances/{id}/logs", "/berth/v1/instances/{id}/metrics", "/berth/v1/instances/{id}/results",
-	"/berth/v1/instances/{id}/overrides", "/berth/v1/runs/{id}/results", "/berth/v1/uploads/chunks", "/v1/workspace/{workspace_id}/logs",
+	"/berth/v1/instances/{id}/overrides", "/berth/v1/runs/{id}/results", "/berth/v1/runs/{id}/results/size",
+	"/berth/v1/uploads/chunks", "/v1/workspace/{workspace_id}/logs",
 }
 
 // TestReadOnlyKeysGetNoContents sends every request of the five APIs with read-only keys of a cluster admin. The instance

@@ -141,6 +141,12 @@ func savedResults(v *api.View, b *model.Backup) outputWriter {
 	}
 }
 
+// partialBackupError is the error for a download from a backup that was too small for all of the results.
+func partialBackupError(mark *archive.Mark) error {
+	return model.Errorf(model.CodeConflict,
+		"results are incomplete: the job's node is unavailable, and the backup lacks %s", mark.Missing)
+}
+
 // findInSavedResults handles a request for a file under $BERTH_RESULTS on a volume that can't be reached. It returns
 // the volume, and a writer that reads the path from the volume's results backup. For any other request, or if the
 // caller can't access the volume or there's no such backup, it returns nil for both.
@@ -163,13 +169,22 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	}
 
 	return volume, func(ctx context.Context, w io.Writer) error {
-		load := func(wholeArchive io.Writer) error {
-			_, err := copyResults(ctx, wholeArchive, savedResults(v, saved), true /* withCollected */)
+		var mark *archive.Mark
+		load := func(wholeArchive io.Writer) (err error) {
+			fromBackup := func(w io.Writer) error { return savedResults(v, saved)(ctx, w) }
+			mark, err = archive.CopyResults(wholeArchive, fromBackup, true /* withCollected */)
 			return err
 		}
 		subtree := strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/")
-		err := archive.Subtree(w, load, subtree)
-		if errors.Is(err, fs.ErrNotExist) {
+		isDir, err := archive.Subtree(w, load, subtree)
+		notFound := errors.Is(err, fs.ErrNotExist)
+
+		// A backup has a file in full or not at all, but it may have only part of a directory.
+		mayBeLeftOut := notFound || (err == nil && isDir)
+		if mayBeLeftOut && mark != nil && mark.Missing != "" {
+			return partialBackupError(mark)
+		}
+		if notFound {
 			return model.Errorf(model.CodeNotFound, "%s not found in the results backup", name)
 		}
 		return err

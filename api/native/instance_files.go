@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/listing"
 	"berth/model/stream"
@@ -146,7 +147,11 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 	id, err := files.open(ctx)
 	if err == nil {
 		err = writeAndOutdateBackups(ctx, v, files, func() error {
-			return files.agent.CopyTo(ctx, id, path.Clean(in.Path), body)
+			notice, err := files.agent.CopyTo(ctx, id, path.Clean(in.Path), body)
+			if notice != "" {
+				api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, words.Sanitize(notice))
+			}
+			return err
 		})
 	}
 	if err != nil && ctx.Err() == nil {

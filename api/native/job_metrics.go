@@ -36,6 +36,9 @@ func listMetrics(
 	if err := v.CheckReader(inst); err != nil {
 		return nil, err
 	}
+	if inst.Kind != model.KindJob {
+		return nil, model.NotAJobError(inst.Name)
+	}
 
 	jobs := slices.Values([]*model.Instance{inst})
 	if inst.HasParts() {

@@ -16,6 +16,7 @@ import (
 	"berth/model"
 	"berth/model/jobmetrics"
 	"berth/model/stream"
+	"berth/runtime"
 	"berth/runtime/archive"
 	"berth/state"
 )
@@ -44,6 +45,9 @@ func getJobResults(
 ) (*huma.StreamResponse, error) {
 	if err := v.CheckReader(job); err != nil {
 		return nil, err
+	}
+	if job.Kind != model.KindJob {
+		return nil, model.NotAJobError(job.Name)
 	}
 	if !job.HasParts() {
 		return getSingleJobResults(ctx, v, job, in)
@@ -130,7 +134,9 @@ func copiesOfParts(
 		run, mayHaveResults := latestResultsRun(v, job, report, volumes[job.ID])
 		copies = append(copies, copiesOfOtherVolumes(v, job, job.PartNumber(), volumes[job.ID], run.Volume)...)
 		if mayHaveResults {
-			copies = append(copies, newResultCopy(v, job.Name, job.PartNumber(), run.ID))
+			latest := newResultCopy(v, job.Name, job.PartNumber(), run.ID)
+			latest.expected = report != nil && report.MayHaveFiles()
+			copies = append(copies, latest)
 		}
 	}
 	return copies
@@ -184,8 +190,7 @@ func getSingleJobResults(
 	runID, others := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "" /* folder */, runID)
 
-	// With only one volume, a problem fails the request, and the results are sent as they are. Outdated or incomplete
-	// results are the exception: they go in a bundle, so that its problems.txt can say so.
+	// With only one volume, a problem fails the request, unless some of the results can be sent.
 	if len(others) == 0 {
 		if runID == "" {
 			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
@@ -193,9 +198,17 @@ func getSingleJobResults(
 		if latest.err != nil {
 			return nil, latest.err
 		}
-		if !latest.files.outdated && latest.files.leftOut == "" {
-			return streamJobResults(ctx, v, in, latest.files.volume, latest.files.write)
-		}
+		return streamJobResults(ctx, v, in, latest.files.volume, func(ctx context.Context, w io.Writer) error {
+			bundle := archive.NewBundle(w, path.Base(runtime.ResultsPath))
+			err := bundle.AddArchive("", func(w io.Writer) error { return latest.files.write(ctx, w) })
+			if err == nil {
+				return bundle.Close()
+			}
+			if !bundle.HasArchives() || bundle.Err() != nil {
+				return err
+			}
+			return closeIncomplete(bundle, job.Name+": "+model.ErrorOf(err).Message+"\n")
+		})
 	}
 
 	copies := append(others, latest)
@@ -213,6 +226,8 @@ type resultCopy struct {
 
 	// expendable is true for an earlier attempt's results if their volume is unavailable and they have no backup.
 	expendable bool
+	// expected is true if the run may have left results, so that it's a problem if they no longer exist.
+	expected bool
 }
 
 func newResultCopy(v *api.View, title, folder, run string) resultCopy {
@@ -270,18 +285,23 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 			return err
 		}
 
-		if c.err != nil && model.CodeOf(c.err) != model.CodeNotFound {
+		leftNothing := model.CodeOf(c.err) == model.CodeNotFound && !c.expected
+		if c.err != nil && !leftNothing {
 			fmt.Fprintf(&problems, "%s: %s\n", c.title, model.ErrorOf(c.err).Message)
-		}
-		if c.err == nil && c.files.leftOut != "" {
-			fmt.Fprintf(&problems, "%s: not in the results: %s\n", c.title, c.files.leftOut)
 		}
 	}
 
 	if problems.Len() > 0 {
-		if err := bundle.AddFile("problems.txt", []byte(problems.String())); err != nil {
-			return err
-		}
+		return closeIncomplete(bundle, problems.String())
+	}
+	return bundle.Close()
+}
+
+// closeIncomplete ends a bundle that lacks some results with a file that says so. The response itself succeeds, because
+// a browser would discard the files that did arrive.
+func closeIncomplete(bundle *archive.Bundle, problems string) error {
+	if err := bundle.AddFile("problems.txt", []byte(problems)); err != nil {
+		return err
 	}
 	return bundle.Close()
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"berth/api"
+	"berth/backupstore"
 	"berth/model"
 	"berth/model/redact"
 	"berth/model/stream"
@@ -24,6 +26,26 @@ func registerRunResults(r *api.Router) {
 	api.AddRoute(r, "GET /runs/{id}/results", "get-run-results",
 		"Download a run's results as a tar archive. Also works for finished runs and deleted instances",
 		getRunResults, api.ReturnStream(api.BinaryType, api.Binary()))
+	api.AddRoute(r, "GET /runs/{id}/results/size", "get-run-results-size",
+		"Get the size of a download of a run's results", getRunResultsSize, api.ReturnsContents)
+}
+
+type runResultsSizeInput struct {
+	ID string `path:"id"`
+}
+
+func getRunResultsSize(
+	ctx context.Context, v *api.View, in *runResultsSizeInput,
+) (*api.Response[model.ResultsSize], error) {
+	found, err := findResults(v, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	size, err := found.measure(ctx, v.CanReadCollected(v.Volume(found.volume)))
+	if err != nil {
+		return nil, err
+	}
+	return &api.Response[model.ResultsSize]{Body: size}, nil
 }
 
 func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma.StreamResponse, error) {
@@ -40,17 +62,18 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 // files that the user chose, it may have collected files, which berth took from the job's working directory by itself.
 // Fewer callers can read those.
 type results struct {
-	volume  string       // the volume's ID
-	write   outputWriter // writes the results that the caller can read, as a tar archive
-	leftOut string       // names the outputs that berth couldn't add to the results, if any
+	volume string // the volume's ID
+
+	// write writes the results that the caller can read, as a tar archive. If any are missing, it writes the others and
+	// then returns an error.
+	write outputWriter
+
+	// measure returns the size of the results.
+	measure func(ctx context.Context, withCollected bool) (model.ResultsSize, error)
 
 	// open returns a writer for the unfiltered archive from the node or backup. It may include collected files even if
 	// withCollected is false, so pass it to copyResults, which removes them.
 	open func(withCollected bool) outputWriter
-
-	// outdated is true if only an outdated backup is available. In that case, write sends the backup and then returns
-	// an error.
-	outdated bool
 }
 
 // These errors are for runs without a volume.
@@ -110,27 +133,58 @@ func findResults(v *api.View, id string) (*results, error) {
 
 	withCollected := v.CanReadCollected(volume)
 	found.write = func(ctx context.Context, w io.Writer) error {
-		_, err := copyResults(ctx, w, found.open(withCollected), withCollected)
-		return err
+		withheld, err := copyResults(ctx, w, found.open(withCollected), withCollected)
+		if err != nil {
+			return err
+		}
+
+		outputs := v.OutputsOf(volume)
+		switch {
+		case withheld:
+			jobName := volume.Name
+			if job := v.Instance(volume.Job); job != nil {
+				jobName = job.Name
+			}
+			return model.Errorf(model.CodeDenied,
+				"results are incomplete: the files from the job's working directory are private").
+				Advise("To share them, ask %s to run: berth set %s --access results=members", volume.Owner, jobName)
+		case outputs.Shortfall != "":
+			return model.Errorf(model.CodeConflict, "results are incomplete: %s", outputs.Shortfall).
+				Advise("To download the rest: `berth cp %s:PATH DIRECTORY`", volume.Name)
+		case outputs.IsIncomplete && !outputs.HasAllChosen:
+			return model.Errorf(model.CodeConflict, "results are incomplete: missing %s", leftOutOf(v, volume)).
+				Advise("To download the rest: `berth cp %s:PATH DIRECTORY`", volume.Name)
+		}
+		return nil
 	}
 	if isOwner := v.CheckOwner(volume) == nil; !isOwner {
 		found.write = withoutSecrets(v, volume, found.write)
-	}
-	if v.OutputsOf(volume).IsIncomplete {
-		found.leftOut = leftOutOf(v, volume)
 	}
 	return found, nil
 }
 
 // copyResults writes the results from a node or a backup to w. Unless withCollected is set, it leaves out the files that
-// berth collected by itself, and reports whether there were any.
+// berth collected by itself, and reports whether there were any. If the archive says that it lacks some of the wanted
+// files, copyResults writes the others and then returns an error.
 func copyResults(ctx context.Context, w io.Writer, from outputWriter, withCollected bool) (withheld bool, err error) {
-	withheld, err = archive.CopyResults(w, func(w io.Writer) error { return from(ctx, w) }, withCollected)
+	mark, err := archive.CopyResults(w, func(w io.Writer) error { return from(ctx, w) }, withCollected)
+	withheld = mark != nil && !withCollected
 	if withheld && model.CodeOf(err) == model.CodeInvalid { // the message may name a collected file
 		return true, model.Errorf(model.CodeInvalid, "some of the job's files can't be read")
 	}
-	return withheld, err
+	if err != nil || withheld || mark == nil || mark.Missing == "" {
+		return withheld, err
+	}
+
+	if mark.IsBackup {
+		return false, partialBackupError(mark)
+	}
+	return false, model.Errorf(model.CodeConflict, "results are incomplete: too many files to search in %s", mark.Missing).
+		Advise("To download them: `berth cp JOB:PATH DIRECTORY`")
 }
+
+// unnamedFiles stands for files whose names the caller may not see.
+const unnamedFiles = "some of the job's files"
 
 // leftOutOf names the files on a volume that berth left out of the job's results, or returns "" if there's nothing to
 // report. A caller who can't read collected files isn't told the names.
@@ -140,7 +194,7 @@ func leftOutOf(v *api.View, volume *model.Volume) string {
 	case v.CanReadCollected(volume):
 		return outputs.LeftOut
 	case outputs.IsIncomplete:
-		return "some of the job's files"
+		return unnamedFiles
 	default:
 		return ""
 	}
@@ -174,12 +228,24 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	if nodeErr == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User // count the download toward the caller's limits instead of the owner's
 	}
-	fromNode := func(withCollected bool) outputWriter {
-		name := model.DeclaredResults
+	pathOf := func(withCollected bool) string {
 		if withCollected {
-			name = model.AllResults
+			return model.AllResults
 		}
-		return func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, name, w) }
+		return model.DeclaredResults
+	}
+	fromNode := func(withCollected bool) outputWriter {
+		return func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, pathOf(withCollected), w) }
+	}
+	measureOnNode := func(ctx context.Context, withCollected bool) (model.ResultsSize, error) {
+		ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+		defer cancel()
+
+		id, err := files.open(ctx)
+		if err != nil {
+			return model.ResultsSize{}, err
+		}
+		return files.agent.MeasureResults(ctx, id, pathOf(withCollected))
 	}
 
 	// Use only the node if there's no backup, or if the backup is outdated and the volume is still available.
@@ -190,7 +256,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		if nodeErr != nil {
 			return nil, nodeErr
 		}
-		return &results{volume: volume.ID, open: fromNode}, nil
+		return &results{volume: volume.ID, open: fromNode, measure: measureOnNode}, nil
 	}
 
 	// Otherwise, try the node first if possible, and fall back to the backup.
@@ -200,8 +266,24 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		}
 		return withFallback(v, node, fromNode(withCollected), savedResults(v, saved))
 	}
-	return &results{volume: volume.ID, open: open, outdated: saved.IsOutdated}, nil
+	measure := func(ctx context.Context, withCollected bool) (size model.ResultsSize, err error) {
+		if nodeErr == nil && volumeAvailable {
+			return measureOnNode(ctx, withCollected)
+		}
+		if saved.IsCollected && !withCollected {
+			return model.ResultsSize{IsAtLeast: true}, nil // only the size of the whole archive is known
+		}
+		err = readSavedOutput(ctx, v, saved, func(output *backupstore.Output) error {
+			size.Bytes = output.Bytes
+			return nil
+		})
+		return size, err
+	}
+	return &results{volume: volume.ID, open: open, measure: measure}, nil
 }
+
+// measureTimeout limits the wait for a node to add up a job's results. It may have to start a container first.
+const measureTimeout = time.Minute
 
 // findResultsOnNode locates a volume's files on its node. They're read through the container if last, the volume's most
 // recent run, is still running, and otherwise from the volume itself.

@@ -23,6 +23,10 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 	saved := v.SavedResults(volume)
 	if saved != nil && !saved.IsOutdated && saved.Problem == "" && v.IsRestorable(saved) {
 		shown.ResultsBackupAt = saved.CreatedAt
+		shown.NotBackedUp = saved.LeftOut
+		if saved.LeftOut != "" && !v.CanReadCollected(volume) {
+			shown.NotBackedUp = unnamedFiles
+		}
 	}
 
 	shown.LeftOut = leftOutOf(v, volume)

@@ -95,8 +95,8 @@ func (a *testAgent) ListFiles(_ context.Context, run, path string) (*listing.Lis
 	return a.list(run, path)
 }
 
-func (a *testAgent) CopyTo(_ context.Context, _, dir string, r io.Reader) error {
-	return a.copyTo(dir, r)
+func (a *testAgent) CopyTo(_ context.Context, _, dir string, r io.Reader) (string, error) {
+	return "", a.copyTo(dir, r)
 }
 
 func (a *testAgent) PullImage(ctx context.Context, source model.ImageSource, progress func(oci.PullProgress)) (model.NodeImage, error) {

@@ -145,8 +145,9 @@ func TestReadersGetNoSecretsFromLogs(t *testing.T) {
 	r.run("server", `"kind":"job","results_access":"members","web_access":"members","ports":[{"name":"web","number":"8888","protocol":"HTTP"}]`)
 	for _, name := range []string{"nb", "server"} {
 		wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2F"+name+"/logs", ""), 403, model.CodeDenied, "login tokens")
-		r.want(200, r.eve, name+"/results")
 	}
+	r.want(200, r.eve, "server/results")
+	r.want(409, r.eve, "nb/results") // only jobs have results
 	r.mustRequestAs(r.anna, "PUT", "workspaces/default/secrets/HF", `{"value":"another"}`)
 	wantProblem(t, r.requestAs(r.eve, "GET", "instances/anna%2Fjob/logs", ""), 403, model.CodeDenied, "can't redact")
 }

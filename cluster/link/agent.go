@@ -55,8 +55,10 @@ func (a *agent) FindSecrets(ctx context.Context, search model.SecretSearch) ([]s
 	return ask[[]secretscan.Finding](ctx, a, pathFindSecrets, search)
 }
 
-func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
-	return a.upload(ctx, pathCopyTo, url.Values{"run": {run}, "dir": {dir}}, r, &empty{})
+func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) (notice string, err error) {
+	var response copyToResponse
+	err = a.upload(ctx, pathCopyTo, url.Values{"run": {run}, "dir": {dir}}, r, &response)
+	return response.Notice, err
 }
 
 // upload streams src to the agent, and decodes the response into out. No new Read of src starts after upload returns,
@@ -226,6 +228,15 @@ func (a *agent) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (part
 
 func (a *agent) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	return a.download(ctx, pathCopyFrom, pathRequest{run, path}, w)
+}
+
+func (a *agent) CopyResultsForBackup(ctx context.Context, disk string, maxCollectedBytes int64, w io.Writer) error {
+	return a.download(ctx, pathCopyFrom, copyFromRequest{pathRequest{disk, model.AllResults}, maxCollectedBytes}, w)
+}
+
+func (a *agent) MeasureResults(ctx context.Context, run, path string) (size model.ResultsSize, err error) {
+	err = CallNode(ctx, a.bulk, pathMeasure, pathRequest{run, path}, &size)
+	return size, err
 }
 
 func (a *agent) ListFiles(ctx context.Context, run, path string) (*listing.Listing, error) {

@@ -269,16 +269,26 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	}
 	_, err = agent.ListFiles(t.Context(), "none", "/")
 	checkIntact(t, err)
-	if err := agent.CopyTo(t.Context(), "r1", "/a b", bytes.NewReader(large)); err != nil {
+	var backup bytes.Buffer
+	if err := agent.CopyResultsForBackup(t.Context(), "d1", 7, &backup); err != nil || backup.String() != "d1 7" {
+		t.Errorf("results for a backup: %q, %v", &backup, err)
+	}
+	wantSize := model.ResultsSize{Bytes: 2, IsAtLeast: true}
+	if size, err := agent.MeasureResults(t.Context(), "r1", model.DeclaredResults); err != nil || size != wantSize {
+		t.Errorf("size of the results: %+v, %v", size, err)
+	}
+
+	if notice, err := agent.CopyTo(t.Context(), "r1", "/a b", bytes.NewReader(large)); err != nil || notice != "kept" {
 		t.Error(err)
 	}
 	// A refusal doesn't wait for the rest of the archive.
 	r, w := io.Pipe()
 	defer w.Close()
-	checkIntact(t, agent.CopyTo(t.Context(), "none", "/", r))
+	_, copyErr := agent.CopyTo(t.Context(), "none", "/", r)
+	checkIntact(t, copyErr)
 	// If the reader fails, the upload fails with the reader's error.
 	half := io.MultiReader(bytes.NewReader(large), failingReader{})
-	if err := agent.CopyTo(t.Context(), "r1", "/a b", half); !errors.Is(err, errFull) {
+	if _, err := agent.CopyTo(t.Context(), "r1", "/a b", half); !errors.Is(err, errFull) {
 		t.Errorf("a reader's error is %v", err)
 	}
 }

@@ -28,6 +28,7 @@ const (
 	pathBlob        = "/agent/blob"
 	pathCopyFrom    = "/agent/copy-from"
 	pathList        = "/agent/list-files"
+	pathMeasure     = "/agent/measure-results"
 	pathCopyTo      = "/agent/copy-to"
 	pathHealthCheck = "/agent/check-gpus-compute"
 	pathWarnings    = "/agent/warnings"
@@ -130,3 +131,15 @@ type chunksRequest struct {
 
 // maxChunksResponse limits the response to a chunksRequest, in bytes. It's large enough for chunked.MaxIndexed hashes.
 const maxChunksResponse = 4 << 20
+
+// copyFromRequest is the request for pathCopyFrom.
+type copyFromRequest struct {
+	pathRequest
+	// MaxCollectedBytes is set for a backup of results. A node that doesn't know it has collected at most 2 GiB.
+	MaxCollectedBytes int64 `json:"max_collected_bytes,omitempty"`
+}
+
+// copyToResponse is the response from pathCopyTo.
+type copyToResponse struct {
+	Notice string `json:"notice,omitempty"`
+}

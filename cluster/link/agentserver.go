@@ -80,17 +80,26 @@ func ServeAgent(agent model.NodeService) http.Handler {
 		return agent.Logs(ctx, in.Run, in.LogSpec, w)
 	}))
 
-	mux.Handle(pathCopyFrom, HandleDownload(func(ctx context.Context, in pathRequest, w io.Writer) error {
+	mux.Handle(pathCopyFrom, HandleDownload(func(ctx context.Context, in copyFromRequest, w io.Writer) error {
+		if in.MaxCollectedBytes > 0 {
+			return agent.CopyResultsForBackup(ctx, in.Run, in.MaxCollectedBytes, w)
+		}
 		return agent.CopyFrom(ctx, in.Run, in.Path, w)
+	}))
+
+	mux.Handle(pathMeasure, Handle(func(ctx context.Context, in pathRequest) (model.ResultsSize, error) {
+		return agent.MeasureResults(ctx, in.Run, in.Path)
 	}))
 
 	mux.Handle(pathList, Handle(func(ctx context.Context, in pathRequest) (*listing.Listing, error) {
 		return agent.ListFiles(ctx, in.Run, in.Path)
 	}))
 
-	mux.Handle(pathCopyTo, handleUpload(func(ctx context.Context, q url.Values, archive io.Reader) (empty, error) {
-		return empty{}, agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
-	}))
+	mux.Handle(pathCopyTo, handleUpload(
+		func(ctx context.Context, q url.Values, archive io.Reader) (copyToResponse, error) {
+			notice, err := agent.CopyTo(ctx, q.Get("run"), q.Get("dir"), archive)
+			return copyToResponse{notice}, err
+		}))
 
 	serveImages(mux, agent)
 	serveDisks(mux, agent)

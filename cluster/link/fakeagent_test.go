@@ -187,19 +187,28 @@ func (a *fakeAgent) ListFiles(_ context.Context, run, path string) (*listing.Lis
 	return &listing.Listing{Path: path, Entries: []listing.File{{Name: run}}}, nil
 }
 
-func (a *fakeAgent) CopyTo(_ context.Context, run, dir string, r io.Reader) error {
+func (a *fakeAgent) CopyResultsForBackup(_ context.Context, disk string, maxCollectedBytes int64, w io.Writer) error {
+	_, err := fmt.Fprint(w, disk, " ", maxCollectedBytes)
+	return err
+}
+
+func (a *fakeAgent) MeasureResults(_ context.Context, run, path string) (model.ResultsSize, error) {
+	return model.ResultsSize{Bytes: int64(len(run)), IsAtLeast: path == model.DeclaredResults}, nil
+}
+
+func (a *fakeAgent) CopyTo(_ context.Context, run, dir string, r io.Reader) (string, error) {
 	if run == "none" {
-		return errComplete // before reading the archive
+		return "", errComplete // before reading the archive
 	}
 	all, err := io.ReadAll(r)
 	if err != nil {
 		a.ended <- "copy: " + err.Error()
-		return err
+		return "", err
 	}
 	if dir != "/a b" || !bytes.Equal(all, large) {
-		return fmt.Errorf("%d bytes came for %s", len(all), dir)
+		return "", fmt.Errorf("%d bytes came for %s", len(all), dir)
 	}
-	return nil
+	return "kept", nil
 }
 
 func (a *fakeAgent) ImportImage(_ context.Context, archive io.Reader, name string, needed ...string) ([]model.NodeImage, error) {

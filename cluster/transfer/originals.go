@@ -62,6 +62,15 @@ func (a *attempt) openResults(ctx context.Context, node model.NodeService) (orig
 	return original{send: func(w io.Writer) error { return a.sendResults(ctx, node, w) }}, nil
 }
 
+// Limits on the collected files in one backup of results. Files that the user chose don't count.
+const (
+	// maxCollectedMiB fits a model with 14 billion 16-bit parameters, which has 30 GB, along with the job's other files.
+	maxCollectedMiB = 40 << 10
+	// minCollectedMiB applies on a target that's nearly full. A larger backup then fails and is tried again later,
+	// instead of succeeding with next to nothing in it.
+	minCollectedMiB = 2 << 10
+)
+
 // sendResults writes an archive of a job's results to w. It writes nothing unless the last run to use the volume was a
 // job.
 func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.Writer) error {
@@ -85,7 +94,10 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 
 	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, lastRun))
 	if err == nil {
-		err = node.CopyFrom(ctx, id, model.AllResults, w)
+		// A part of the results is better than a backup that doesn't fit.
+		freeMiB := state.SpaceForBackup(a.view, a.backup, a.to)
+		limitMiB := min(max(freeMiB, minCollectedMiB), maxCollectedMiB)
+		err = node.CopyResultsForBackup(ctx, id, limitMiB<<20, w)
 	}
 	if model.CodeOf(err) == model.CodeTooManyRequests {
 		// The owner is copying files at the same time. CodeUnavailable makes the driver retry.

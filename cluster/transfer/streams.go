@@ -1,6 +1,8 @@
 package transfer
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -8,6 +10,7 @@ import (
 	"berth/backupstore"
 	"berth/internal/words"
 	"berth/model"
+	"berth/runtime/archive"
 	"berth/state"
 )
 
@@ -40,6 +43,7 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 		return nil, fmt.Errorf("%w, but %s is needed", backupstore.NoSpaceError(freeMiB), words.Size(data.storedMiB))
 	}
 
+	var start archiveStart
 	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
 		ID:           f.id,
 		MaxStoredMiB: freeMiB,
@@ -54,9 +58,32 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 			Metrics:   data.metrics,
 			Record:    f.view.EncodeBackupRecord(f.backup),
 		},
-		Send: func(w io.Writer) error { return f.watchStream(w, data.send) },
+		Send: func(w io.Writer) error { return f.watchStream(io.MultiWriter(w, &start), data.send) },
 	})
-	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: data.metrics != nil}, err
+
+	end := &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: data.metrics != nil}
+	if s.Kind == model.SubjectResults {
+		end.LeftOut = start.missing()
+	}
+	return end, err
+}
+
+// archiveStart keeps the first bytes that are written to it. For results, they say what the archive lacks.
+type archiveStart struct{ kept bytes.Buffer }
+
+func (s *archiveStart) Write(p []byte) (int, error) {
+	const maxMarkBytes = 1 << 20 // the limit on a tar header
+	s.kept.Write(p[:min(len(p), maxMarkBytes-s.kept.Len())])
+	return len(p), nil
+}
+
+// missing returns archive.Mark.Missing. A mark that can't be read is left for the backup's readers to report.
+func (s *archiveStart) missing() string {
+	mark, err := archive.ReadMark(bufio.NewReader(&s.kept))
+	if err != nil || mark == nil {
+		return ""
+	}
+	return mark.Missing
 }
 
 // openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original on its

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"archive/tar"
 	"bufio"
 	"compress/gzip"
 	"encoding/json"
@@ -63,9 +62,20 @@ func runTarResults(dir string, list io.Reader, w io.Writer) (code int) {
 	return code
 }
 
-// runTarIn unpacks a tar archive, optionally gzipped, into an existing directory as the current user. The archive is
-// trusted, because its sender can already run any command in this container.
-func runTarIn(dir string, r io.Reader) error {
+// runTarPart writes some of the entries of dir to w as runTarOut would. It reads their names from list (see
+// archive.ListOutputs).
+func runTarPart(dir string, list io.Reader, w io.Writer) (code int) {
+	source := archive.Source{Path: dir, Name: filepath.Base(dir), ContainerPath: dir}
+	report := func(err error) { code = printError(err) }
+	if err := archive.PackPart(w, report, source, list); err != nil {
+		return printError(fmt.Errorf("archive %s: %w", dir, err))
+	}
+	return code
+}
+
+// runTarIn unpacks a tar archive, optionally gzipped, into an existing directory as the current user. If that makes any
+// backups, it writes a line about them to w.
+func runTarIn(dir string, r io.Reader, w io.Writer) error {
 	fail := func(err error) error { return fmt.Errorf("extract to %s: %w", dir, err) }
 
 	plain, err := decompress(r)
@@ -73,9 +83,11 @@ func runTarIn(dir string, r io.Reader) error {
 		return fail(err)
 	}
 
-	ignoreSkipped := func(*tar.Header, string) {}
-	options := archive.Options{Trusted: true, Skip: ignoreSkipped}
-	if _, err := archive.Unpack(plain, dir, options); err != nil {
+	notice, err := archive.UnpackInContainer(plain, dir)
+	if notice != "" {
+		_, _ = fmt.Fprintln(w, notice) // the backups exist even if nobody is listening
+	}
+	if err != nil {
 		return fail(err)
 	}
 

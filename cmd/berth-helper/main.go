@@ -12,7 +12,7 @@
 //   - guard: enforces run deadlines (package guard)
 //   - layer: reads a container's changes for a saved image; started by berthd (package layerdiff)
 //   - find-secrets: scans a volume before a transfer; started by berthd (package layerdiff)
-//   - pause, list, tar-out, tar-results, tar-in, sshd, ssh: tools for images that don't have them
+//   - pause, list, tar-out, tar-results, tar-part, tar-in, sshd, ssh: tools for images that don't have them
 //   - terminal, terminal-holder: a web UI terminal that survives disconnects
 //   - sh, user, diagnose: tasks that need a running container's files, because berthd never reads those itself
 //
@@ -146,8 +146,10 @@ func runTool(args []string) int {
 		return runTarOut(args[1], os.Stdout)
 	case len(args) == 2 && args[0] == "tar-results":
 		return runTarResults(args[1], os.Stdin, os.Stdout)
+	case len(args) == 2 && args[0] == "tar-part":
+		return runTarPart(args[1], os.Stdin, os.Stdout)
 	case len(args) == 2 && args[0] == "tar-in":
-		return printTarInError(runTarIn(args[1], os.Stdin))
+		return printTarInError(runTarIn(args[1], os.Stdin, os.Stdout))
 	case len(args) == 5 && args[0] == "sshd" && args[1] == "--port" && args[3] == "--dir":
 		return runSSHD(args[2], args[4])
 	case len(args) == 2 && args[0] == "sshd" && args[1] == "--gang":

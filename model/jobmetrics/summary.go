@@ -55,6 +55,8 @@ type Metric struct {
 	Text  string   `json:"text,omitempty" doc:"last value if it isn't a finite number: NaN, Infinity, -Infinity, true, false or a string"`
 	Curve *Curve   `json:"curve,omitempty" doc:"value history; omitted if not requested or if the metric has only one value"`
 
+	SharedName string `json:"shared_name,omitempty" doc:"the name that the job logged, if several of its runs (such as folds) or directories have it; don't rank jobs by that name"`
+
 	IsPrivate bool `json:"private,omitempty" doc:"whether the value is from a file outside the job's results"`
 }
 
@@ -78,6 +80,9 @@ type Report struct {
 
 	StartedOverAfter string `json:"started_over_after,omitempty" doc:"how far training had come before this run started it over, e.g. step 700"`
 }
+
+// MayHaveFiles reports whether the run left results, or whether that's unknown because its report couldn't be read.
+func (r *Report) MayHaveFiles() bool { return r.FileCount > 0 || r.IsMissing }
 
 // IsEmpty reports whether the summary has no metrics, files or problems.
 func (s *Summary) IsEmpty() bool { return len(s.Metrics) == 0 && s.Problem == "" && s.FileCount == 0 }

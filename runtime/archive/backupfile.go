@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,6 +12,23 @@ import (
 
 	"berth/internal/platform"
 )
+
+// replaceWithBackup backs up a file and calls create to replace it. It returns the backup's name, even after an error,
+// or "" if the content didn't change. create must not write to the file in place, because the backup may be a hard link.
+func replaceWithBackup(root *os.Root, name string, create func() error) (backup string, err error) {
+	backup, err = backUpFile(root, name)
+	if err != nil {
+		return "", fmt.Errorf("back up the existing file: %w", err)
+	}
+
+	createErr := create()
+	if hasSameContent(root, name, backup) {
+		// The user's content is still in place, whether or not create succeeded, so the backup is redundant.
+		removeErr := root.Remove(backup)
+		return "", cmp.Or(createErr, removeErr)
+	}
+	return backup, createErr
+}
 
 // backUpFile backs up a regular file or symlink as NAME.~N~, like "cp --backup=numbered". It returns the backup's name.
 func backUpFile(root *os.Root, name string) (string, error) {

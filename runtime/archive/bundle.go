@@ -21,6 +21,8 @@ type Bundle struct {
 	out *tar.Writer
 	dir string
 	err error // see Err
+
+	hasEntries bool
 }
 
 // SkippedListName is the file in a job's inputs that lists the entries passed to Bundle.Skip, one per line.
@@ -138,6 +140,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (paddedFile string, err
 			continue // leave out every other type of entry
 		}
 
+		b.hasEntries = true
 		b.err = b.out.WriteHeader(entry)
 		if b.err == nil {
 			_, b.err = io.Copy(b.out, in) // #nosec G110 -- the archive isn't compressed
@@ -163,6 +166,9 @@ func (b *Bundle) skipReason(dir, name string, entry *tar.Header) string {
 
 // Err returns the error that left an entry partly written, if any. The bundle is unusable after such an error.
 func (b *Bundle) Err() error { return b.err }
+
+// HasArchives reports whether AddArchive has added anything.
+func (b *Bundle) HasArchives() bool { return b.hasEntries }
 
 // Close writes the end of the archive.
 func (b *Bundle) Close() error { return b.out.Close() }

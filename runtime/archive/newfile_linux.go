@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"berth/internal/platform"
 )
 
 // addFile adds a regular file with an entry's content and modification time. The file only gets its name once it's
@@ -35,6 +37,9 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	if err := setTime(f, entry.ModTime); err != nil {
 		return err
 	}
+	if u.edits != nil {
+		stamp(f)
+	}
 
 	// link gives the unnamed file a name in dir. It can't overwrite an existing file.
 	link := func(name string) error {
@@ -52,6 +57,33 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		return u.replace(name, link)
 	}
 	return err
+}
+
+// stampAttribute is the extended attribute that holds a file's stamp (see edits.go).
+const stampAttribute = "user.berth.copied"
+
+// stamp records a new file's size and modification time. A failure only costs an unnecessary backup later.
+func stamp(f *os.File) {
+	if info, err := f.Stat(); err == nil {
+		_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, []byte(ResultVersion(info)), 0)
+	}
+}
+
+// hasStamp reports whether a file is unchanged since it was stamped.
+func hasStamp(root *os.Root, name string, info fs.FileInfo) bool {
+	if !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := root.OpenFile(name, platform.ReadFlags, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }() // nothing was written
+
+	want := ResultVersion(info)
+	got := make([]byte, len(want))
+	n, err := unix.Fgetxattr(int(f.Fd()), stampAttribute, got)
+	return err == nil && string(got[:n]) == want
 }
 
 // setTime sets the access and modification times of an open file.

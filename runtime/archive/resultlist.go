@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 	"time"
 )
@@ -44,6 +45,10 @@ type ResultList struct {
 	files    Manifest
 	changed  bool // whether files needs to be saved
 	onBackup func(name, backup string)
+
+	// isPlainCopy is set for a download that isn't a job's results. Uploads include its files, so the list only gets
+	// those that replace others. The next copy then knows that they need no backup, and most copies leave no list.
+	isPlainCopy bool
 }
 
 // OpenResultList loads the directory's list, or starts a new one. When a download replaces a file that the user wrote
@@ -61,11 +66,30 @@ func (l *ResultList) WriteFile(name string, content []byte) error {
 	return l.add(name, func() error { return replaceFile(l.root, name, content) })
 }
 
+// SaveFile calls create to write a downloaded file that doesn't come in an archive. Like Unpack, it backs up what the
+// user had under that name, and calls onBackup. create must replace an existing file, and not write to it in place.
+func SaveFile(file string, onBackup func(name, backup string), create func() error) error {
+	root, err := os.OpenRoot(filepath.Dir(file))
+	if err != nil {
+		return fmt.Errorf("write %s: %w", file, err)
+	}
+	defer func() { _ = root.Close() }() // only a handle: no data is lost
+
+	list := OpenResultList(root, onBackup)
+	list.isPlainCopy = true
+	addErr := list.add(filepath.Base(file), create)
+	return errors.Join(addErr, list.Save())
+}
+
 // add calls create to write the named file, and records the file in the list. If create would replace the user's
 // content, add makes a backup first. create must not write to an existing file in place, because the backup may be a
 // hard link to that file.
 func (l *ResultList) add(name string, create func() error) error {
 	existing, err := l.root.Lstat(name)
+	replacesFile := err == nil && isFileOrSymlink(existing)
+	if l.isPlainCopy && !replacesFile {
+		return create()
+	}
 	if err != nil {
 		return l.createAndRecord(name, "", create) // there's nothing to replace
 	}
@@ -75,11 +99,14 @@ func (l *ResultList) add(name string, create func() error) error {
 	listed, current := l.files[name], ResultVersion(existing)
 	isBackup := backupSuffix.MatchString(name)
 	if listed == current && !isBackup {
+		if l.isPlainCopy {
+			return l.createAndRecord(name, replacedMark, create)
+		}
 		return l.createAndRecord(name, "", create)
 	}
 
 	// Only files and symlinks get replaced: create keeps an existing directory, and fails for a device or a pipe.
-	if !isFileOrSymlink(existing) {
+	if !replacesFile {
 		return create()
 	}
 
@@ -103,23 +130,16 @@ func (l *ResultList) createAndRecord(name, prefix string, create func() error) e
 
 // replaceUsersFile backs up a file and calls create to replace it. It deletes the backup if the content didn't change.
 func (l *ResultList) replaceUsersFile(name string, create func() error) error {
-	backup, err := backUpFile(l.root, name)
-	if err != nil {
-		return fmt.Errorf("back up the local file: %w", err)
-	}
-
-	createErr := create()
-	if hasSameContent(l.root, name, backup) {
-		// The user's content is still in place, whether or not create succeeded, so the backup is redundant.
-		removeErr := l.root.Remove(backup)
-		return cmp.Or(createErr, removeErr)
+	backup, err := replaceWithBackup(l.root, name, create)
+	if backup == "" {
+		return err
 	}
 
 	l.record(name, replacedMark)
 	// List the backup so that uploads skip it. An ignore rule that matches name wouldn't match the backup.
 	l.record(backup, "")
 	l.onBackup(name, backup)
-	return createErr
+	return err
 }
 
 // record adds a file to the list, with prefix in front of its current version.

@@ -13,7 +13,7 @@ import (
 func TestResultsKeepTheUsersFiles(t *testing.T) {
 	top := t.TempDir()
 	download := func(archive io.Reader) (backups string, err error) {
-		_, err = Unpack(archive, top, Options{Name: ".", OnBackup: func(_, backup string) { backups += backup }})
+		_, err = Unpack(archive, top, Options{Name: ".", IsResult: true, OnBackup: func(_, backup string) { backups += backup }})
 		return backups, err
 	}
 	for _, step := range []struct{ what, edit, result, backup string }{
@@ -52,7 +52,7 @@ func TestResultsCannotReplaceABackup(t *testing.T) {
 	}
 
 	results := tarOf(t, dir("results"), file("results/notes", "theirs"), file("results/notes.~1~", "theirs"))
-	if _, err := Unpack(results, top, Options{Name: ".", OnBackup: func(_, _ string) {}}); err != nil {
+	if _, err := Unpack(results, top, Options{Name: ".", IsResult: true, OnBackup: func(_, _ string) {}}); err != nil {
 		t.Fatal(err)
 	}
 

@@ -10,6 +10,8 @@ import (
 	"io"
 	"path"
 	"strings"
+
+	"berth/internal/words"
 )
 
 // A job's results can include files that berth collected by itself, which not every reader of the results may see. A
@@ -19,19 +21,31 @@ import (
 const (
 	markName       = "berth-collected"
 	declaredRecord = "BERTH.declared" // the names, separated by slashes, in base64
+	missingRecord  = "BERTH.missing"  // Mark.Missing
+	backupRecord   = "BERTH.backup"   // present if Mark.IsBackup is set
 	tarBlockSize   = 512
 )
 
+// Mark describes an archive of results that has collected files.
+type Mark struct {
+	// Declared lists the top-level entries that berth didn't collect by itself.
+	Declared []string
+	// Missing names the largest collected files that aren't in the archive, for the user. It's empty if there are none.
+	Missing string
+	// IsBackup is set if the files in Missing were too large for a backup. Otherwise, there were too many to search.
+	IsBackup bool
+}
+
 // MarkCollected returns a writer that puts the mark before the archive that's written to it. It writes nothing to w
 // until the archive starts.
-func MarkCollected(w io.Writer, declared []string) io.Writer {
-	return &marker{w: w, declared: declared}
+func MarkCollected(w io.Writer, mark Mark) io.Writer {
+	return &marker{w: w, mark: mark}
 }
 
 type marker struct {
-	w        io.Writer
-	declared []string
-	marked   bool
+	w      io.Writer
+	mark   Mark
+	marked bool
 }
 
 func (m *marker) Write(p []byte) (int, error) {
@@ -45,11 +59,17 @@ func (m *marker) Write(p []byte) (int, error) {
 }
 
 func (m *marker) writeMark() error {
-	names := base64.StdEncoding.EncodeToString([]byte(strings.Join(m.declared, "/")))
+	names := base64.StdEncoding.EncodeToString([]byte(strings.Join(m.mark.Declared, "/")))
 	header := &tar.Header{
 		Typeflag:   tar.TypeXGlobalHeader,
 		Name:       markName,
 		PAXRecords: map[string]string{declaredRecord: names},
+	}
+	if m.mark.Missing != "" {
+		header.PAXRecords[missingRecord] = m.mark.Missing
+	}
+	if m.mark.IsBackup {
+		header.PAXRecords[backupRecord] = "true"
 	}
 
 	out := tar.NewWriter(m.w)
@@ -60,8 +80,8 @@ func (m *marker) writeMark() error {
 }
 
 // CopyResults calls write to produce an archive of results, and copies it to w without the mark. Unless withCollected is
-// set, it also leaves out the collected files, and reports whether there were any.
-func CopyResults(w io.Writer, write func(io.Writer) error, withCollected bool) (withheld bool, err error) {
+// set, it also leaves out the collected files. It returns the mark, or nil if there are no collected files.
+func CopyResults(w io.Writer, write func(io.Writer) error, withCollected bool) (*Mark, error) {
 	reader, writer := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
@@ -71,26 +91,24 @@ func CopyResults(w io.Writer, write func(io.Writer) error, withCollected bool) (
 	}()
 
 	in := bufio.NewReaderSize(reader, bufferSize)
-	declared, err := readMark(in)
-	hasCollected := declared != nil
-	withheld = hasCollected && !withCollected
+	mark, err := ReadMark(in)
 	switch {
 	case err != nil: // returned below, once write has finished
-	case withheld:
-		err = copyDeclared(w, in, declared)
+	case mark != nil && !withCollected:
+		err = copyDeclared(w, in, mark.Declared)
 	default:
 		_, err = io.Copy(w, in)
 	}
 
 	reader.CloseWithError(err) // unblocks write if the copy failed
 	if writeErr := <-written; writeErr != nil {
-		return withheld, writeErr
+		return mark, writeErr
 	}
-	return withheld, err
+	return mark, err
 }
 
-// readMark consumes an archive's mark, and returns the set of declared entries. That's nil if there is no mark.
-func readMark(in *bufio.Reader) (declared map[string]bool, err error) {
+// ReadMark consumes an archive's mark. It returns nil if there is none.
+func ReadMark(in *bufio.Reader) (*Mark, error) {
 	// Look at one more byte at a time, so that the start of an archive without a mark isn't held back.
 	for n := 1; n <= len(markName); n++ {
 		start, _ := in.Peek(n) // the next read returns the error again
@@ -115,15 +133,23 @@ func readMark(in *bufio.Reader) (declared map[string]bool, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read archive: %w", err)
 	}
-	declared = map[string]bool{}
-	for name := range strings.SplitSeq(string(names), "/") {
-		declared[name] = true
-	}
-	return declared, nil
+
+	// The text comes from a node, and ends up in messages and in the cluster's state.
+	missing := words.Sanitize(strings.ToValidUTF8(header.PAXRecords[missingRecord], "?"))
+	return &Mark{
+		Declared: strings.Split(string(names), "/"),
+		Missing:  fmt.Sprintf("%.250s", missing),
+		IsBackup: header.PAXRecords[backupRecord] != "",
+	}, nil
 }
 
 // copyDeclared copies an archive of a directory, with only the declared entries in it.
-func copyDeclared(w io.Writer, from io.Reader, declared map[string]bool) error {
+func copyDeclared(w io.Writer, from io.Reader, names []string) error {
+	declared := map[string]bool{}
+	for _, name := range names {
+		declared[name] = true
+	}
+
 	in := tar.NewReader(from)
 	out := tar.NewWriter(w)
 	wanted := false

@@ -38,16 +38,16 @@ func TestCopyResults(t *testing.T) {
 	} {
 		write := func(w io.Writer) error {
 			if c.marked {
-				w = MarkCollected(w, []string{"metrics.json", "own\xff"})
+				w = MarkCollected(w, Mark{Declared: []string{"metrics.json", "own\xff"}})
 			}
 			_, err := w.Write(all)
 			return err
 		}
 
 		var got bytes.Buffer
-		withheld, err := CopyResults(&got, write, c.withCollected)
-		if err != nil || withheld != (name == "reader") || !bytes.Equal(got.Bytes(), c.want) {
-			t.Errorf("%s: withheld %v, %v, %q", name, withheld, err, strings.ReplaceAll(got.String(), "\x00", ""))
+		mark, err := CopyResults(&got, write, c.withCollected)
+		if err != nil || (mark != nil) != c.marked || !bytes.Equal(got.Bytes(), c.want) {
+			t.Errorf("%s: mark %v, %v, %q", name, mark, err, strings.ReplaceAll(got.String(), "\x00", ""))
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestCopyResults(t *testing.T) {
 // Callers fall back to a backup only if nothing has been sent.
 func TestFailedResultsWriteNothing(t *testing.T) {
 	var got bytes.Buffer
-	MarkCollected(&got, nil)
+	MarkCollected(&got, Mark{})
 	_, err := CopyResults(&got, func(io.Writer) error { return io.ErrNoProgress }, false)
 	if !errors.Is(err, io.ErrNoProgress) || got.Len() > 0 {
 		t.Errorf("got %v after %d bytes", err, got.Len())

@@ -1,12 +1,14 @@
 package archive
 
 import (
+	"fmt"
 	"io"
 	"path"
 	"strings"
 )
 
-// ListOutputs encodes relative paths for PackWithOutputs. The path "." stands for the whole directory.
+// ListOutputs encodes relative paths for PackWithOutputs and PackPart. For the former, the path "." stands for the whole
+// directory.
 func ListOutputs(relPaths []string) io.Reader {
 	return strings.NewReader(strings.Join(relPaths, "\x00"))
 }
@@ -28,6 +30,33 @@ func PackWithOutputs(w io.Writer, report func(error), results, outputs Source, l
 
 	outputs.Name = results.Name
 	_, err = Pack(w, report, results, outputs)
+	return err
+}
+
+// PackPart is like Pack, but only packs the files and directories in source that list names. list comes from
+// ListOutputs.
+func PackPart(w io.Writer, report func(error), source Source, list io.Reader) error {
+	text, err := io.ReadAll(list)
+	if err != nil {
+		return fmt.Errorf("read the list of files: %w", err)
+	}
+
+	relPaths := strings.Split(string(text), "\x00")
+	leadsToListed := withParents(relPaths)
+	listed := map[string]bool{}
+	for _, relPath := range relPaths {
+		listed[relPath] = true
+	}
+
+	source.IsIgnored = func(relPath string, _ bool) bool {
+		for dir := path.Dir(relPath); dir != "."; dir = path.Dir(dir) {
+			if listed[dir] {
+				return false
+			}
+		}
+		return !leadsToListed[relPath]
+	}
+	_, err = Pack(w, report, source)
 	return err
 }
 

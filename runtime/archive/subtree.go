@@ -16,29 +16,29 @@ const maxSubtreeLinks = 4
 // Subtree extracts the file or directory called name from a larger archive, and writes it to w as an archive of its
 // own, like the one that Pack would produce. It calls load to produce the larger archive, and calls it again for each
 // symlink that it follows. It returns fs.ErrNotExist if there is no such entry.
-func Subtree(w io.Writer, load func(io.Writer) error, name string) error {
+func Subtree(w io.Writer, load func(io.Writer) error, name string) (isDir bool, err error) {
 	base := path.Base(name)
 	for range maxSubtreeLinks + 1 {
 		reader, writer := io.Pipe()
 		var loading sync.WaitGroup
 		loading.Go(func() { writer.CloseWithError(load(writer)) })
 
-		redirect, err := copySubtree(w, reader, name, base)
+		redirect, err := copySubtree(w, reader, name, base, &isDir)
 		reader.Close()
 		loading.Wait()
 		if redirect == "" {
-			return err
+			return isDir, err
 		}
 
 		// The name leads through a symlink, so start over with the link resolved.
 		name = redirect
 	}
-	return fs.ErrNotExist
+	return false, fs.ErrNotExist
 }
 
 // copySubtree copies the subtree at name from r to w, and renames it to base. If name leads through a symlink, it
-// copies nothing and returns the name to try instead.
-func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, err error) {
+// copies nothing and returns the name to try instead. It sets *isDir if it copies a directory.
+func copySubtree(w io.Writer, r io.Reader, name, base string, isDir *bool) (redirect string, err error) {
 	in := tar.NewReader(r)
 	out := tar.NewWriter(w)
 	found := false
@@ -79,6 +79,7 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, 
 
 		entry.Name = base + rest
 		found = true
+		*isDir = *isDir || entry.Typeflag == tar.TypeDir
 		if err := out.WriteHeader(entry); err != nil {
 			return "", err
 		}

@@ -210,7 +210,7 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 	}
 
 	u.content.Reset()
-	if err := u.create(staged, entry); err != nil {
+	if err := u.createKeepingEdits(staged, entry); err != nil {
 		return err
 	}
 

@@ -105,7 +105,7 @@ func TestLinksIntoResultsSurvive(t *testing.T) {
 	}
 	for name, subtree := range map[string]string{"all": "r", "one": "r/last/best"} {
 		var packed bytes.Buffer
-		packErr := Subtree(&packed, load, subtree)
+		_, packErr := Subtree(&packed, load, subtree)
 		if _, err := unpack(&packed, to, name); err != nil || packErr != nil {
 			t.Fatal(err, packErr)
 		}
@@ -128,7 +128,7 @@ func TestSubtreeKeepsTheSizeOfAFileThatShrank(t *testing.T) {
 	}
 
 	var packed bytes.Buffer
-	if err := Subtree(&packed, load, "r/log"); err != nil {
+	if _, err := Subtree(&packed, load, "r/log"); err != nil {
 		t.Fatal(err)
 	}
 	to := t.TempDir()

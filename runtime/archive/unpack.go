@@ -31,10 +31,12 @@ type Options struct {
 	// IsCaseSensitive means that the directory's filesystem never treats two spellings as the same name. Unpack then
 	// doesn't check for such collisions, which takes memory in proportion to the number of files.
 	IsCaseSensitive bool
-	// OnBackup, if set, marks the archive as a download of job results, whose files Unpack records in a ResultList.
-	// It's called when Unpack backs up one of the user's files before replacing it. It requires Name.
+	// OnBackup, if set, makes Unpack back up the user's files before it replaces them with different content, and is
+	// called for each backup. A ResultList tells the user's files from earlier downloads.
 	OnBackup func(name, backup string)
-	// Source identifies where the results come from, and is only used along with OnBackup. If the directory holds
+	// IsResult marks the archive as a job's results, which later uploads skip. It requires OnBackup.
+	IsResult bool
+	// Source identifies where the results come from, and is only used along with IsResult. If the directory holds
 	// results from a different source, Unpack first moves them to a subdirectory and calls OnSetAside with its name.
 	Source     string
 	OnSetAside func(dir string)
@@ -60,6 +62,11 @@ type Owner struct{ UID, GID int }
 //   - From an untrusted archive, it only unpacks files, directories, and links that stay inside the copy (skipReason).
 //     No entry can replace a file whose name is spelled differently (nameChecker).
 func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
+	return unpackWith(r, dir, o, nil /* edits */)
+}
+
+// unpackWith implements Unpack. If edits isn't nil, the directory is in a container (see edits.go).
+func unpackWith(r io.Reader, dir string, o Options, edits *keptEdits) (Stats, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return Stats{}, err
@@ -73,12 +80,13 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		buffer:  make([]byte, bufferSize),
 		names:   newNameChecker(root),
 		started: time.Now(),
+		edits:   edits,
 	}
 	defer u.closeDir()
 	defer u.names.latest.close()
 
 	if o.Name == "" {
-		err = u.forEachEntry(u.add)
+		err = u.listResults(func() error { return u.forEachEntry(u.add) })
 	} else {
 		err = u.addCopy()
 	}
@@ -96,8 +104,8 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 //
 //   - A sync updates files that an earlier archive delivered, and can delete them. A global header in a trusted archive
 //     starts it (see sync.go).
-//   - A download of job results, chosen by Options.OnBackup, records each file in a ResultList.
-//   - Otherwise, each entry is simply created.
+//   - A download, chosen by Options.OnBackup, backs up the user's files with the help of a ResultList.
+//   - Otherwise, each entry is simply created. In a container, edited files are backed up first (see edits.go).
 type unpacker struct {
 	Options
 	root    *os.Root
@@ -118,6 +126,7 @@ type unpacker struct {
 	sync    *syncer     // nil unless the archive is a sync
 	content hash.Hash   // hashes the current file during a sync
 	results *ResultList // nil unless OnBackup is set
+	edits   *keptEdits  // nil unless the directory is in a container
 }
 
 // addCopy unpacks an archive of a single file or directory, and renames it to u.Name.
@@ -171,14 +180,15 @@ func (u *unpacker) claimResults() error {
 	return err
 }
 
-// listResults calls unpack. If OnBackup is set, it records the unpacked files in the directory's result list.
-func (u *unpacker) listResults(unpack func() error) error {
+// listResults calls addEntries. If OnBackup is set, it records the unpacked files in the directory's result list.
+func (u *unpacker) listResults(addEntries func() error) error {
 	if u.OnBackup == nil {
-		return unpack()
+		return addEntries()
 	}
 
 	u.results = OpenResultList(u.root, u.OnBackup)
-	unpackErr := unpack()
+	u.results.isPlainCopy = !u.IsResult
+	unpackErr := addEntries()
 
 	// Save the list even after an error, so that it covers the files that did arrive.
 	saveErr := u.results.Save()
@@ -288,7 +298,7 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	case u.results != nil:
 		err = u.results.add(name, func() error { return u.create(name, entry) })
 	default:
-		err = u.create(name, entry)
+		err = u.createKeepingEdits(name, entry)
 	}
 
 	if reason, ok := errors.AsType[refusal](err); ok {

@@ -5,19 +5,50 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
+
+	"berth/runtime"
 )
 
-// Limits on what berth collects by itself.
-const (
-	MaxBytes = 2 << 30
-	MaxFiles = 10_000
-)
+// Results have no size limit, but the backup of collected results does: the job may have downloaded a dataset, and a
+// bucket has no quota. This file chooses the files for such a backup.
+
+// Part is some of a job's results.
+type Part struct {
+	// Names lists the files and directories, relative to the results directory.
+	Names []string
+	// LeftOut names the largest of the other results, for the user. It's empty if there are none.
+	LeftOut string
+}
+
+// Fit returns the declared results on the volume mounted at dir, and at most maxBytes of the collected ones.
+func Fit(dir string, maxBytes int64) (Part, error) {
+	v, err := openVolume(dir)
+	if err != nil {
+		return Part{}, err
+	}
+	defer v.close()
+
+	declared := v.declaredNames()
+	names, unlisted := v.list(runtime.DiskResults)
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(declared, path.Base(name)) })
+
+	f := fitter{volume: v, bytesLeft: maxBytes}
+	rest := f.take(groupNumbered(v.measureEach(runtime.DiskResults, names)))
+
+	inResults := func(name string) string { return strings.TrimPrefix(name, runtime.DiskResults+"/") }
+	part := Part{Names: declared, LeftOut: nameLargest(append(rest, unlisted...), inResults)}
+	for _, e := range f.taken {
+		part.Names = append(part.Names, inResults(e.name))
+	}
+	return part, nil
+}
 
 // maxGroupsInPart is how many groups a directory can have and still be taken in part. With more, it's probably a
-// dataset, and an arbitrary part of that would only use up the limits.
+// dataset, and an arbitrary part of that would only use up the limit.
 const maxGroupsInPart = 100
 
-// group holds entries of one directory that become results together or not at all.
+// group holds entries of one directory that are taken together or not at all.
 type group struct {
 	entries []entry
 	// total adds up the entries. If there are several, its name is a pattern, as in "out/checkpoint-*".
@@ -32,7 +63,7 @@ func patternOf(name string) string {
 	return dir + number.ReplaceAllLiteralString(base, "*")
 }
 
-// groupNumbered groups the entries whose names differ only in their numbers. Otherwise, the results could end up with
+// groupNumbered groups the entries whose names differ only in their numbers. Otherwise, the backup could end up with
 // just the oldest checkpoints. They would look complete, and nobody wants those.
 func groupNumbered(entries []entry) (groups []group) {
 	indexes := map[string]int{}
@@ -56,18 +87,31 @@ func groupNumbered(entries []entry) (groups []group) {
 	return groups
 }
 
-// fitter chooses the outputs in source that fit within the limits.
+// fitter chooses the results that fit within a limit.
 type fitter struct {
 	*volume
-	source string
-
-	taken []entry
-	files int
-	bytes int64
+	taken     []entry
+	bytesLeft int64
 }
 
 // take takes as much of the groups as fits, and returns the rest.
 func (f *fitter) take(groups []group) (rest []entry) {
+	// Models go first, so that a dataset can't take their place.
+	var models, others []group
+	for _, g := range groups {
+		if g.total.model == surelyModel {
+			models = append(models, g)
+		} else {
+			others = append(others, g)
+		}
+	}
+
+	rest = f.takeSmallest(models)
+	return append(rest, f.takeSmallest(others)...)
+}
+
+// takeSmallest is like take, but only goes by size.
+func (f *fitter) takeSmallest(groups []group) (rest []entry) {
 	// Take the smallest first. Logs, plots and the final model then fit, even if the checkpoints don't.
 	slices.SortStableFunc(groups, func(a, b group) int { return cmp.Compare(a.total.bytes, b.total.bytes) })
 	var tooLarge []group
@@ -78,7 +122,7 @@ func (f *fitter) take(groups []group) (rest []entry) {
 	}
 
 	// Many projects write everything below one directory, so look inside the directories that didn't fit. Skip a
-	// directory in which no outputs were found, because it's probably a dataset that was too large to search.
+	// directory in which no files were found, because the search has run out of budget.
 	for _, g := range tooLarge {
 		if len(g.entries) == 1 && g.total.isDir && g.total.files > 0 {
 			rest = append(rest, f.takePart(g.total)...)
@@ -92,13 +136,12 @@ func (f *fitter) take(groups []group) (rest []entry) {
 // takeWhole takes a group if it fits, and reports whether it did.
 func (f *fitter) takeWhole(g group) bool {
 	total := g.total
-	if total.uncounted || f.bytes+total.bytes > MaxBytes || f.files+total.files > MaxFiles {
+	if total.uncounted || total.bytes > f.bytesLeft {
 		return false
 	}
 
 	f.taken = append(f.taken, g.entries...)
-	f.files += total.files
-	f.bytes += total.bytes
+	f.bytesLeft -= total.bytes
 	return true
 }
 
@@ -109,12 +152,13 @@ func (f *fitter) takePart(dir entry) (rest []entry) {
 		return whole
 	}
 
-	entries := f.searchPartOf(f.source, dir.name)
+	entries := f.searchPartOf(runtime.DiskResults, dir.name)
 	groups := groupNumbered(entries)
 
 	// search lists the directory itself if it couldn't read all of its entries.
 	tooManyToList := slices.ContainsFunc(entries, func(e entry) bool { return e.name == dir.name })
-	if tooManyToList || len(groups) > maxGroupsInPart {
+	isDataset := len(groups) > maxGroupsInPart && dir.model != surelyModel
+	if tooManyToList || isDataset {
 		return whole
 	}
 

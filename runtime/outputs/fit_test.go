@@ -2,39 +2,56 @@ package outputs
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 )
 
-func TestOversizeDirectoryIsTakenInPart(t *testing.T) {
+const gib = 1 << 30
+
+// wantFit links the job's outputs, and checks which of them fit in maxBytes.
+func (v testVolume) wantFit(maxBytes int64, names, leftOut string) {
+	v.t.Helper()
+	expect(v.t, "outcome", v.link(), Outcome{HasCollected: true})
+
+	part, err := Fit(v.dir, maxBytes)
+	v.must(err)
+	slices.Sort(part.Names)
+	expect(v.t, "names", strings.Join(part.Names, " "), names)
+	expect(v.t, "left out", part.LeftOut, leftOut)
+}
+
+func TestFitAtTheLimit(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")
-	v.fill("data/p/outputs/run/samples", MaxFiles+1)
-	v.write("data/p/outputs/run/model.pt", "data/p/outputs/run/tb/events", "data/p/outputs/log")
-	v.symlink("data/p/outputs/run/log", "../log")
+	v.write("data/p/z.log")
+	v.writeSparse("data/p/cache/a", gib-1)
+	v.writeSparse("results/metrics.json", gib) // declared results don't count
 
-	preview, err := ReadPreview(v.dir)
-	v.must(err)
-	expect(t, "files while it runs", len(preview.Files), 4)
-	expect(t, "top-level entries while it runs", len(preview.Top), 1)
+	v.wantFit(gib, "cache metrics.json z.log", "")
+	v.wantFit(gib-1, "metrics.json z.log", "cache/ (1024 MiB)")
+}
 
-	outcome := v.link()
-	v.wantResults("outputs/log outputs/run/log@../log outputs/run/model.pt outputs/run/tb/events")
-	v.wantDeclared("[] true")
-	expect(t, "left out", outcome.LeftOut, "outputs/run/samples/ (9.8 KiB)")
-	expect(t, "incomplete", outcome.Incomplete, true)
-
+func TestModelFitsBeforeASmallerDataset(t *testing.T) {
+	v := newVolume(t)
 	v.begin("")
-	v.wantResults("")
+	v.write("data/p/log", "data/p/out/tokenizer.json")
+	v.writeSparse("data/p/train.parquet", 20*gib)
+	v.writeSparse("data/p/out/tokens", 50*gib)
+	v.writeSparse("data/p/out/model-1-of-2.safetensors", 14*gib)
+	v.writeSparse("data/p/out/model-2-of-2.safetensors", 14*gib)
+
+	v.wantFit(40*gib, "log out/model-1-of-2.safetensors out/model-2-of-2.safetensors out/tokenizer.json",
+		"out/tokens (50 GiB), train.parquet (20 GiB)")
 }
 
 func TestNumberedCheckpointsAtTheTopAreTakenTogether(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")
-	v.writeSparse("data/p/1.pt", MaxBytes)
-	v.writeSparse("data/p/2.pt", MaxBytes)
+	v.writeSparse("data/p/1.pt", 2*gib)
+	v.writeSparse("data/p/2.pt", 2*gib)
 
-	expect(t, "left out", v.link().LeftOut, "*.pt (4 GiB)")
-	v.wantResults("")
+	v.wantFit(2*gib, "", "*.pt (4 GiB)")
 }
 
 func TestNumberedCheckpointsAreTakenTogether(t *testing.T) {
@@ -43,20 +60,18 @@ func TestNumberedCheckpointsAreTakenTogether(t *testing.T) {
 	v.write("data/p/out/model.safetensors")
 	for _, step := range []string{"500", "1000", "1500"} {
 		v.write("data/p/out/checkpoint-" + step + "/config.json")
-		v.writeSparse("data/p/out/checkpoint-"+step+"/model.safetensors", MaxBytes/2)
+		v.writeSparse("data/p/out/checkpoint-"+step+"/model.safetensors", gib)
 	}
 
-	expect(t, "left out", v.link().LeftOut, "out/checkpoint-*/ (3 GiB)")
-	v.wantResults("out/model.safetensors")
+	v.wantFit(2*gib, "out/model.safetensors", "out/checkpoint-*/ (3 GiB)")
 }
 
 func TestDatasetIsNotTakenInPart(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")
 	for i := range maxGroupsInPart + 1 {
-		v.writeSparse(fmt.Sprintf("data/p/data/%c%c", 'a'+i/26, 'a'+i%26), MaxBytes/64)
+		v.writeSparse(fmt.Sprintf("data/p/data/%c%c", 'a'+i/26, 'a'+i%26), gib/32)
 	}
 
-	expect(t, "left out", v.link().LeftOut, "data/ (3.2 GiB)")
-	v.wantResults("")
+	v.wantFit(2*gib, "", "data/ (3.2 GiB)")
 }

@@ -32,7 +32,12 @@ func (v *volume) leftOutBy(p *plan) []entry {
 
 	// An entry with only symlinks isn't worth a warning. It may just be the link that leads to the source.
 	others = slices.DeleteFunc(others, func(e entry) bool { return !e.hasData && !e.uncounted })
-	return slices.Concat(p.tooLarge, p.overridden, others)
+	return slices.Concat(p.unsearched, p.overridden, others)
+}
+
+// lacksModel reports whether a model may be among the outputs that are left out, while the results have none.
+func (v *volume) lacksModel(leftOut []entry) bool {
+	return slices.ContainsFunc(leftOut, entry.mayHaveModel) && !v.resultsHaveModel()
 }
 
 // mayBeWanted reports whether the user may want some of the outputs that a plan leaves out.
@@ -47,7 +52,7 @@ func (v *volume) mayBeWanted(p *plan, leftOut []entry) bool {
 		return true
 	case p.choice == declaredByJob:
 		// A job that only sends its logs or plots to $BERTH_RESULTS must not lose its model.
-		return slices.ContainsFunc(leftOut, entry.mayHaveModel) && !v.resultsHaveModel()
+		return v.lacksModel(leftOut)
 	default:
 		// The user has said with --results which directory to keep.
 		return false

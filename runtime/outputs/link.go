@@ -105,7 +105,7 @@ func (v *volume) link(ctx context.Context, p *plan) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), add) // the plan got by with this budget
+		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), add) // the plan had no larger budget
 	}
 	return firstErr
 }
@@ -184,8 +184,9 @@ func (l *linker) makeDir(dir string) error {
 		return err
 	}
 
-	if len(l.dirs) == MaxFiles {
-		clear(l.dirs) // a named directory can have any number of subdirectories
+	const maxRememberedDirs = 10_000
+	if len(l.dirs) == maxRememberedDirs {
+		clear(l.dirs) // a directory can have any number of subdirectories
 	}
 	l.dirs[dir] = true
 	return nil

@@ -164,20 +164,21 @@ func TestOwnMetricsAreNeverReplaced(t *testing.T) {
 	expect(t, "links", v.linkCount("results/metrics.json"), 1)
 }
 
-func TestSizeLimitTakesSmallestEntriesFirst(t *testing.T) {
+func TestSizeDoesNotLimitResults(t *testing.T) {
 	v := newVolume(t)
 	v.begin("")
 	v.write("data/p/z.log")
-	v.writeSparse("data/p/checkpoints/1", MaxBytes-1)
-	expect(t, "outcome at the limit", v.link(), Outcome{HasCollected: true})
+	v.writeSparse("data/p/checkpoints/1.pt", 100*gib)
 
-	v.begin("")
-	v.write("data/p/checkpoints/2")
-	outcome := v.link()
-	v.wantResults("z.log")
-	expect(t, "left out", outcome.LeftOut, "checkpoints/ (2 GiB)")
-	expect(t, "incomplete", outcome.Incomplete, true)
-	expect(t, "the warning names it", strings.Contains(outcome.Warning, "not backed up: checkpoints/"), true)
+	running, err := Measure(t.Context(), v.dir)
+	v.must(err)
+	expect(t, "size while it runs", running, Size{Collected: 100*gib + 1})
+
+	expect(t, "outcome", v.link(), Outcome{HasCollected: true})
+	v.wantResults("checkpoints/1.pt z.log")
+	finished, err := Measure(t.Context(), v.dir)
+	v.must(err)
+	expect(t, "size at the end", finished, running)
 
 	// A later attempt's outcome replaces this one, even if it has nothing to say.
 	v.begin("")
@@ -196,17 +197,46 @@ func (v testVolume) fill(dir string, count int) {
 	}
 }
 
-func TestFileLimit(t *testing.T) {
+func TestCountDoesNotLimitResults(t *testing.T) {
+	const files = 10_001
 	v := newVolume(t)
 	v.begin("")
-	v.fill("data/p/images", MaxFiles)
+	v.fill("data/p/images", files)
 	preview, err := ReadPreview(v.dir)
 	v.must(err)
-	expect(t, "files at the limit", len(preview.Files), MaxFiles)
+	expect(t, "files while it runs", len(preview.Files), files)
 
-	v.write("data/p/model.pt")
-	expect(t, "left out", v.link().LeftOut, "images/ (9.8 KiB)")
-	v.wantResults("model.pt")
+	expect(t, "outcome", v.link(), Outcome{HasCollected: true})
+	expect(t, "links", v.linkCount("data/p/images/0"), 2*files)
+}
+
+func TestUnsearchableDirectoryIsTakenInPart(t *testing.T) {
+	v := newVolume(t)
+	v.begin("")
+	v.write("data/p/out/run/model.pt", "data/p/out/run/tb/events", "data/p/out/log")
+	v.write("data/p/out/run/deep" + strings.Repeat("/d", maxDepth))
+	v.symlink("data/p/out/run/log", "../log")
+
+	preview, err := ReadPreview(v.dir)
+	v.must(err)
+	expect(t, "files while it runs", len(preview.Files), 4)
+	expect(t, "missing while it runs", preview.Missing, "out/run/deep/")
+
+	outcome := v.link()
+	v.wantResults("out/log out/run/log@../log out/run/model.pt out/run/tb/events")
+	expect(t, "left out", outcome.LeftOut, "out/run/deep/")
+	expect(t, "incomplete", outcome.Incomplete && !outcome.HasAllChosen, true)
+}
+
+func TestChosenResultsAreCompleteUnlessTheyLackAModel(t *testing.T) {
+	for name, want := range map[string]bool{"notes.txt": true, "model.pt": false} {
+		v := newVolume(t)
+		v.begin("out")
+		v.write("data/p/out/plot.png", rootLayer+"/output/"+name)
+
+		outcome := v.link()
+		expect(t, "complete without "+name, !outcome.Incomplete || outcome.HasAllChosen, want)
+	}
 }
 
 func TestUnsearchableEntryHidesNoOthers(t *testing.T) {
@@ -234,7 +264,7 @@ func TestFilesOutsideTheWorkingDirectoryAreNamed(t *testing.T) {
 func TestNamedDirectoryIsTakenWhole(t *testing.T) {
 	v := newVolume(t)
 	v.begin("runs/out")
-	v.writeSparse("data/p/runs/out/model.pt", MaxBytes+1)
+	v.writeSparse("data/p/runs/out/model.pt", 3*gib)
 	v.write("data/p/runs/out/.hidden", "data/p/runs/scratch", "results/own")
 	v.symlink("data/p/runs/out/best", "/workspace/p/runs/out/model.pt")
 

@@ -26,6 +26,8 @@ type Outcome struct {
 	Incomplete bool
 	// Shortfall says why some files of the --results directory aren't among the results. It's empty if all are.
 	Shortfall string
+	// HasAllChosen is set along with Incomplete if the results have everything that the user chose, and lack no model.
+	HasAllChosen bool
 	// Warning is a message for the job's log, or empty.
 	Warning string
 }
@@ -43,6 +45,7 @@ func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
 		LeftOut:      v.describe(leftOut),
 		Incomplete:   linkErr != nil || v.mayBeWanted(p, leftOut),
 	}
+	o.HasAllChosen = o.Incomplete && linkErr == nil && p.choice != collected && !v.lacksModel(leftOut)
 
 	if linkErr != nil && p.choice == declaredByFlag {
 		o.Shortfall = DescribeFailure(linkErr)
@@ -68,8 +71,8 @@ func explain(p *plan, linkErr error) string {
 		return "There are too many files"
 	case linkErr != nil:
 		return "Adding them failed: " + DescribeFailure(linkErr)
-	case len(p.tooLarge) > 0:
-		return fmt.Sprintf("Without --results DIR, results are limited to %s and %d files", words.Bytes(MaxBytes), MaxFiles)
+	case len(p.unsearched) > 0:
+		return "There are too many files to search. Name the output directory with --results DIR"
 	case p.choice == declaredByFlag:
 		return "Results come from the --results directory"
 	case p.choice == declaredByJob:
@@ -101,18 +104,23 @@ func withoutPaths(err error) error {
 	return err
 }
 
-// describe names the largest entries, as in "checkpoints/ (50 GiB), data/ (3 GiB)".
+// describe names the largest outputs. The user will pass their paths to berth cp, so they're relative to the directory
+// that it starts in.
 func (v *volume) describe(entries []entry) string {
+	prefix := v.Job.pathOf(v.startDir()) + "/"
+	return nameLargest(entries, func(name string) string { return strings.TrimPrefix(v.Job.pathOf(name), prefix) })
+}
+
+// nameLargest names the largest entries, as in "checkpoints/ (50 GiB), data/ (3 GiB)". pathOf returns the path to show
+// for a name on the volume.
+func nameLargest(entries []entry, pathOf func(name string) string) string {
 	const maxNamed = 3
 
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(b.bytes, a.bytes) })
 
-	// The user will pass these paths to berth cp, so they're relative to the directory that it starts in.
-	prefix := v.Job.pathOf(v.startDir()) + "/"
-
 	var parts []string
 	for _, e := range entries[:min(len(entries), maxNamed)] {
-		name := strings.TrimPrefix(v.Job.pathOf(e.name), prefix)
+		name := pathOf(e.name)
 		name = fmt.Sprintf("%.60s", words.Sanitize(strings.ToValidUTF8(name, "?")))
 		if e.isDir {
 			name += "/"

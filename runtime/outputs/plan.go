@@ -17,7 +17,7 @@ type plan struct {
 	choice choice
 	// The outputs in source are divided among these lists. All three are empty if choice is declaredByFlag.
 	taken      []entry // they become results
-	tooLarge   []entry // they exceed the limits
+	unsearched []entry // they exceed the limits of a search, and may be taken in part
 	overridden []entry // what the job wrote to $BERTH_RESULTS takes their place
 }
 
@@ -25,7 +25,7 @@ type plan struct {
 type choice int
 
 const (
-	collected      choice = iota // berth takes the entries that fit
+	collected      choice = iota // berth takes the outputs that it finds
 	declaredByFlag               // the user named source with --results, and it's taken whole
 	declaredByJob                // the job wrote its results to $BERTH_RESULTS
 )
@@ -60,10 +60,29 @@ func (v *volume) plan() plan {
 		}
 	}
 
-	f := fitter{volume: v, source: source}
-	p.tooLarge = f.take(groupNumbered(candidates))
-	p.taken = f.taken
+	v.take(&p, candidates)
 	return p
+}
+
+// take adds entries to p.taken, whatever their size. Those that couldn't be searched in full also go in p.unsearched.
+func (v *volume) take(p *plan, entries []entry) {
+	for queue := entries; len(queue) > 0; queue = queue[1:] {
+		e := queue[0]
+		canLookInside := v.budget >= maxSearchedPerTop && !IsTooLong(e.name+"/x")
+		switch {
+		case !e.uncounted:
+			p.taken = append(p.taken, e)
+		case e.files == 0: // probably a dataset that the job only reads
+			p.unsearched = append(p.unsearched, e)
+		case canLookInside:
+			// Many projects write everything below one directory. Each of its entries gets a limit of its own, so that
+			// a directory of samples can't hide the model next to it.
+			queue = append(queue, v.searchPartOf(p.source, e.name)...)
+		default:
+			p.taken = append(p.taken, e)
+			p.unsearched = append(p.unsearched, e)
+		}
+	}
 }
 
 // entriesToLink returns the entries that become results.

@@ -20,10 +20,15 @@ type Preview struct {
 	// to $BERTH_RESULTS.
 	Collected bool
 	Declared  []string
+	// Missing names the directories that have too many files for Files to list them all, for the user.
+	Missing string
 }
 
 // maxPreviewed limits Preview.Top.
 const maxPreviewed = 1000
+
+// maxListedBytes limits the memory for the names in Preview.Files.
+const maxListedBytes = 32 << 20
 
 // previews allows one search per volume at a time, however many requests there are.
 var previews singleflight.Group
@@ -50,18 +55,28 @@ func readPreview(dir string) (*Preview, error) {
 		names, err := readNames(v.root, p.source, maxPreviewed)
 		return &Preview{Dir: v.Job.pathOf(p.source), Files: []string{"."}, Top: v.statAll(p.source, names)}, err
 	}
-	if len(p.taken) == 0 {
+	if len(p.taken) == 0 && len(p.unsearched) == 0 {
 		return nil, nil
 	}
 
 	preview := &Preview{Dir: v.Job.pathOf(p.source), Collected: true, Declared: v.declaredNames()}
+	missing := p.unsearched
+	listedBytes := 0
 	for _, e := range p.taken {
-		v.eachOutput(p.source, e.name, new(maxSearchedPerTop), func(name string, _ fs.FileInfo) {
-			if len(preview.Files) < MaxFiles { // the job may have added files since the plan
+		complete := v.eachOutput(p.source, e.name, new(maxSearchedPerTop), func(name string, _ fs.FileInfo) {
+			listedBytes += len(name)
+			if listedBytes <= maxListedBytes {
 				preview.Files = append(preview.Files, strings.TrimPrefix(name, p.source+"/"))
 			}
 		})
+
+		// The job may have added files since the plan.
+		isCutShort := !complete || listedBytes > maxListedBytes
+		if isCutShort && !e.uncounted {
+			missing = append(missing, e)
+		}
 	}
+	preview.Missing = v.describe(missing)
 
 	names := p.takenTop()
 	preview.Top = v.statAll(p.source, names[:min(len(names), maxPreviewed)])

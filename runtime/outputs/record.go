@@ -29,8 +29,8 @@ const (
 )
 
 const (
-	maxRecordBytes = 8 << 20
-	reservedBytes  = 1 << 20 // enough for the record and about 250 directories
+	maxRecordBytes = 32 << 20 // enough for the longest names of all the top-level entries that a search finds
+	reservedBytes  = 1 << 20  // enough for the record and about 250 directories
 )
 
 // Job says where a job writes. Its paths are the ones that the container sees.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"berth/runtime"
 	"berth/runtime/archive"
 )
 
@@ -98,7 +99,7 @@ func (v *volume) measure(source, top string) entry {
 		e.model = max(e.model, modelLikelihood(v.Job.pathOf(name), info))
 		e.environment = cmp.Or(e.environment, environmentOf(name))
 		e.files++
-		e.bytes += min(info.Size(), maxCountedSize)
+		e.bytes += min(info.Size(), MaxCountedSize)
 	})
 	v.budget -= allowed - left
 
@@ -109,8 +110,8 @@ func (v *volume) measure(source, top string) entry {
 	return e
 }
 
-// maxCountedSize keeps the sum of many sparse files from overflowing.
-const maxCountedSize = 1 << 44
+// MaxCountedSize keeps the sum of many sparse files from overflowing.
+const MaxCountedSize = 1 << 44
 
 // eachOutput calls visit for each output in top, which is a file or directory in source. budget and complete are as in
 // walk.
@@ -134,6 +135,9 @@ func (v *volume) eachOutput(source, top string, budget *int, visit func(string, 
 
 // isOutput reports whether the job created or changed a file in source, and a copy of source would have a use for it.
 func (v *volume) isOutput(source, name string, info fs.FileInfo) bool {
+	if source == runtime.DiskResults { // these files have already been chosen
+		return isLinkable(info)
+	}
 	if !isLinkable(info) || !v.isNew(name, info) {
 		return false
 	}

@@ -18,6 +18,7 @@ import (
 	"berth/runtime"
 	"berth/runtime/archive"
 	"berth/runtime/listdir"
+	"berth/runtime/outputs"
 )
 
 const bufferSize = 64 << 10
@@ -33,7 +34,22 @@ func (t *Tree) WriteResults(ctx context.Context, w io.Writer, withCollected bool
 	if !withCollected {
 		wanted = t.onlyDeclared()
 	}
-	return wanted.WriteArchive(ctx, archive.MarkCollected(w, t.privacy.Declared), runtime.ResultsPath)
+	mark := archive.Mark{Declared: t.privacy.Declared}
+	return wanted.WriteArchive(ctx, archive.MarkCollected(w, mark), runtime.ResultsPath)
+}
+
+// Sizes returns the size of the files that the user chose, and of those that berth collected by itself.
+func (t *Tree) Sizes() (declared, collected int64) {
+	for _, e := range t.entries {
+		top, _, _ := strings.Cut(e.nameInResults(), "/")
+		size := min(e.Size, outputs.MaxCountedSize)
+		if t.privacy.HasCollected && !slices.Contains(t.privacy.Declared, top) {
+			collected += size
+		} else {
+			declared += size
+		}
+	}
+	return declared, collected
 }
 
 // onlyDeclared returns the tree without the files that berth collected by itself.

@@ -184,13 +184,17 @@ func TestJobOutlivesItsHost(t *testing.T) {
 	v := startNotebook(tr, lost)
 	v.must(v.server.Berth(v.Context(), "run", "train", "--image", "demo:latest", "--on", lost.Name, "--storage", "128MiB", "--", "sh", "-c",
 		`cd $BERTH_RESULTS; head -c 3000000 /dev/urandom >model.pt; echo '{"loss":0.125}' >metrics.json; md5sum model.pt`))
-	log, results := v.berth("logs train --timestamps"), v.berth("job results train -")
+	download := func() string {
+		out := v.berth("job results train -")
+		return regexp.MustCompile(`^Downloading .*\n`).ReplaceAllString(out, "") // a backup's size includes its headers
+	}
+	log, results := v.berth("logs train --timestamps"), download()
 	v.await("results backed up", "get", "train")
 	v.awaitBackups(v.server, model.SubjectLog, "train", 1)
 	v.awaitBackups(v.server, model.SubjectResults, "train", 1)
 	lost.Kill()
 	v.await("0.125", "job", "metrics", "train")
-	if len(results) < 3000000 || v.berth("logs train --timestamps") != log || v.berth("job results train -") != results {
+	if len(results) < 3000000 || v.berth("logs train --timestamps") != log || download() != results {
 		t.Errorf("the log or the results differ from those on the host: %s", log)
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"berth/runtime"
-	"berth/runtime/outputs"
 	"berth/test/support/tier"
 )
 
 // trainers has the program "train", which writes a model beside its code and metrics to $BERTH_RESULTS. With the
-// argument "big", it also writes a checkpoint that's too large to be collected. With "forever", it doesn't exit.
+// argument "big", it also writes a checkpoint that's too large for a backup, and with "hidden", one that isn't collected.
+// With "forever", it doesn't exit.
 var trainers = map[string]Program{
 	"collect": pipeline["collect"],
 	"train": func(ctx context.Context, spec runtime.Spec) int {
@@ -34,7 +34,9 @@ var trainers = map[string]Program{
 		switch spec.Args[1] {
 		case "big":
 			err = errors.Join(err, writeResult(dir, "huge.ckpt="))
-			err = errors.Join(err, os.Truncate(filepath.Join(dir, "huge.ckpt"), outputs.MaxBytes+1))
+			err = errors.Join(err, os.Truncate(filepath.Join(dir, "huge.ckpt"), 41<<30))
+		case "hidden":
+			err = errors.Join(err, writeResult(dir, ".saved/last.ckpt=w"))
 		case "forever":
 			<-ctx.Done()
 		}
@@ -50,8 +52,14 @@ const runTrainer = " --image " + Image + " --upload DIR -- train "
 // wantDownload downloads a job's results, and checks their files.
 func (c checkout) wantDownload(job, files string) {
 	c.rack.t.Helper()
+	c.wantDownloadSaying(job, files, "^Downloading ")
+}
+
+// wantDownloadSaying is like wantDownload, and also matches the output or the error.
+func (c checkout) wantDownloadSaying(job, files, pattern string) {
+	c.rack.t.Helper()
 	c.shell("rm -rf got")
-	c.want("job results "+job+" DIR/got", "")
+	c.want("job results "+job+" DIR/got", pattern)
 	c.wantFiles("got", files)
 	c.shell("rm -rf got")
 }
@@ -92,12 +100,16 @@ func TestOutputsOutliveTheirNode(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: trainers}, func(t *testing.T, r *Rack) {
 		worker := r.Hosts[1]
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "touch train.py")
-		anna.want("run job --on "+worker.Name+runTrainer+"big", `not backed up: huge.ckpt \(2 GiB\)`)
-		anna.Await(`results backed up .*, but not huge.ckpt`, "get", "job")
-		anna.want("job results job DIR/first", "Not in the results of job: huge.ckpt")
+		anna.want("run job --on "+worker.Name+runTrainer+"big", "")
+		anna.Await(`results backed up .*, but not huge.ckpt \(41 GiB\)`, "get", "job")
+		anna.want("ls job:"+runtime.ResultsPath, "huge.ckpt")
 
 		loseForGood(r, worker)
-		anna.wantDownload("job", withModel)
+		const incomplete = `exit code.*the backup lacks huge.ckpt \(41 GiB\)`
+		anna.wantDownloadSaying("job", withModel, incomplete)
+		anna.want("cp job:"+runtime.ResultsPath+" DIR/copy", incomplete)
+		anna.want("cp job:"+runtime.ResultsPath+"/huge.ckpt DIR", incomplete)
+		wantDownload(t, anna.User, "job", "weights", "problems.txt", "the backup lacks huge.ckpt")
 		anna.want("cp job:"+runtime.ResultsPath+"/out/model.pt -", "weights")
 	})
 }
@@ -142,16 +154,17 @@ func TestStoragePolicyKeepsLeftOutFiles(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Programs: trainers}, func(t *testing.T, r *Rack) {
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "touch train.py")
-		anna.want("run -d sweep --sweep size=small,big --storage-policy delete"+runTrainer+"{size}", "")
+		anna.want("run -d sweep --sweep size=small,hidden --storage-policy delete"+runTrainer+"{size}", "")
 		anna.Berth("wait", "sweep")
 		time.Sleep(time.Minute)
 
-		anna.want("ls sweep_1:", "huge.ckpt")
-		anna.want("get sweep_1", "Not in results: +huge.ckpt")
+		anna.want("ls sweep_1:.saved", "last.ckpt")
+		anna.want("get sweep_1", "Not in results: +.saved/")
 		run, err := anna.LatestRun(t.Context(), "sweep_1")
 		r.Must(err)
 		anna.want("volume get "+run.Volume, "Storage policy: +with-job")
-		anna.want("job results sweep DIR/got", "Not in the results of sweep_1: huge.ckpt")
+		anna.want("job results sweep DIR/got", "exit code.*sweep_1: results are incomplete: missing .saved/")
+		anna.want("job results sweep_1 -", "exit code.*missing .saved/")
 		anna.wantFiles("got", "0/metrics.json 0/out/model.pt 1/metrics.json 1/out/model.pt jobs.csv")
 		if out, _ := anna.TryBerth(t.Context(), "ls", "sweep_0:"); strings.Contains(out, "train.py") {
 			t.Errorf("the complete task wasn't trimmed: %s", out)
@@ -171,7 +184,7 @@ func TestCollectedFilesArePrivate(t *testing.T) {
 		bob := newCheckout(root.AddMember("bob"), "true")
 		wantPrivate := func(job string) {
 			t.Helper()
-			bob.wantDownload("anna/"+job, withoutModel)
+			bob.wantDownloadSaying("anna/"+job, withoutModel, "exit code.*are private")
 			bob.want("cp anna/"+job+":"+runtime.ResultsPath+"/out/model.pt -", "exit code")
 			if bob.seesModel("anna/"+job) || !anna.seesModel(job) {
 				t.Errorf("the wrong user sees the names of the files of %s", job)
@@ -179,11 +192,10 @@ func TestCollectedFilesArePrivate(t *testing.T) {
 		}
 
 		anna.want("run -d running --on "+root.Name+runTrainer+"forever", "")
-		anna.want("run job --on "+worker.Name+runTrainer+"big", "")
+		anna.want("run job --on "+worker.Name+runTrainer+"hidden", "")
 		anna.Await("results backed up", "get", "job")
 		wantPrivate("running")
 		wantPrivate("job")
-		bob.want("job results anna/job DIR/got", "are private")
 		bob.want("get anna/job", "Not in results: +some of the job's files")
 
 		// Neither a backup nor an admin changes that.
@@ -192,7 +204,7 @@ func TestCollectedFilesArePrivate(t *testing.T) {
 		wantPrivate("job")
 
 		anna.Berth("set", "job", "--access", "results=members")
-		bob.wantDownload("anna/job", withModel)
+		bob.wantDownloadSaying("anna/job", withModel, "exit code.*missing .saved/")
 
 		// What the owner has shared or named is open from the start.
 		anna.want("run -d shared --array 0 --access results=members"+runTrainer+"small", "")

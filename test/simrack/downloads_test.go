@@ -59,12 +59,12 @@ func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 		}
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "mkdir -p .git/hooks; echo '*.key' >.gitignore; touch .env my.key")
 
-		anna.want("job results bob/model DIR", `Skipped .*\.Idea, .*--all-files.*Copied 2 files`)
+		anna.want("job results bob/model DIR", `exit code.*Skipped .*\.Idea, .*--all-files.*Copied 2 files`)
 		anna.wantFiles(".", ".env .gitignore a/my.git model.pt my.key")
 		anna.want("run next"+runCheckout, "Uploaded 1 file ")
 
 		for _, job := range []string{"grid", "pair"} {
-			anna.want("job results bob/"+job+" DIR/"+job, "Skipped ")
+			anna.want("job results bob/"+job+" DIR/"+job, "exit code.*Skipped ")
 			anna.wantFiles(job, "0/a/my.git 0/model.pt 1/a/my.git 1/model.pt jobs.csv")
 		}
 
@@ -73,7 +73,7 @@ func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 
 		// An admin can copy from anybody's container, but only the owner gets everything.
 		admin := checkout{r.Hosts[0].User, anna.dir}
-		admin.want("cp bob/model:"+runtime.ResultsPath+" DIR/admin", "Skipped ")
+		admin.want("cp bob/model:"+runtime.ResultsPath+" DIR/admin", "exit code.*Skipped ")
 		admin.wantFiles("admin", "a/my.git model.pt")
 		admin.want("cp bob/model:"+runtime.ResultsPath+"/.envrc DIR/admin", "Copied 1 file")
 		checkout{bob, anna.dir}.want("cp model:"+runtime.ResultsPath+" DIR/own", "^Copied 14 files")
@@ -107,7 +107,7 @@ func TestCopyOfADirectorysContents(t *testing.T) {
 		anna.want("cp DIR/conf/. one:conf", "")
 		anna.do("cp one:conf/. two:conf")
 		anna.want("cp two:conf/. DIR/out", "")
-		anna.wantFiles("out", "lr")
+		anna.wantFiles("out", "lr lr.~1~")
 		anna.shell("grep -q new out/lr")
 	})
 }
@@ -119,7 +119,7 @@ func TestResultsKeepTheUsersSymlinks(t *testing.T) {
 		anna.do("run train --image " + Image + " -- write best.pt=w last.pt@best.pt same.pt@best.pt")
 
 		anna.want("job results train DIR", `Replaced "best.pt"`)
-		anna.want("job results train DIR", "^Copied")
+		anna.want("job results train DIR", "^Downloading 1 B\nCopied")
 		anna.wantFiles(".", "best.pt best.pt.~1~ last.pt last.pt.~1~ same.pt")
 		anna.shell(`test "$(readlink best.pt.~1~ last.pt.~1~ | xargs)" = "/data/best.pt a"`)
 	})

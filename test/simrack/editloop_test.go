@@ -159,14 +159,15 @@ func TestResultsKeepLinksAndAreNotUploaded(t *testing.T) {
 		anna.want("job results fit DIR", "")
 		anna.want("job results grid DIR/grid", "")
 		anna.want("cp fit:"+runtime.ResultsPath+"/best.pt DIR/one.pt", "")
-		r.Must(os.WriteFile(anna.dir+"/../tar", []byte(anna.Berth("job", "results", "fit", "-")), 0o600))
+		_, tar, _ := strings.Cut(anna.Berth("job", "results", "fit", "-"), "\n") // the size comes first, on stderr
+		r.Must(os.WriteFile(anna.dir+"/../tar", []byte(tar), 0o600))
 		anna.shell("tar xf ../tar; cat best.pt one.pt live/best.pt grid/1/best.pt results/best.pt; mv live moved")
 		anna.want("run a"+runCheckout, "Skipping downloaded results .*: 9.pt, best.pt, grid, moved, one.pt, results\nUploaded 1 file ")
 		anna.shell("echo edited >9.pt; touch moved/plot.py; printf '!one.pt\n!grid/\n' >.berthignore")
 		anna.want("run b"+runCheckout, ": best.pt, moved/9.pt, moved/best.pt, moved/config, results\nUploaded 10 files ")
 
 		anna.shell("echo notes >>grid/jobs.csv")
-		anna.want("job results fit DIR", `^Replaced "9.pt"; your version is now "9.pt.~1~"\n`)
+		anna.want("job results fit DIR", `^Downloading .*?\nReplaced "9.pt"; your version is now "9.pt.~1~"\n`)
 		anna.want("job results grid DIR/grid", `Replaced "jobs.csv"`)
 		anna.shell("grep -qx weights 9.pt && grep -qx edited 9.pt.~1~ && grep -qx notes grid/jobs.csv.~1~ && ! grep notes grid/jobs.csv")
 		anna.want("run c"+runCheckout, `Skipping downloaded results .*: 9.pt.~1~, best.pt, `)

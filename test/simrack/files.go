@@ -70,7 +70,16 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 			err = json.NewEncoder(call.Stdout).Encode(files)
 		}
 	case "tar-in":
-		err = unpack(call.Stdin, HostPath(spec, args[1]))
+		var notice string
+		notice, err = unpack(call.Stdin, HostPath(spec, args[1]))
+		if notice != "" && call.Stdout != nil {
+			fmt.Fprintln(call.Stdout, notice)
+		}
+	case "tar-part":
+		var readErr error
+		source := archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1]), ContainerPath: args[1]}
+		err = archive.PackPart(call.Stdout, func(err error) { readErr = err }, source, call.Stdin)
+		err = errors.Join(err, readErr)
 	case "tar-out":
 		if args[1] == setupcache.ReportPath {
 			err = writeSetupReport(call.Stdout)
@@ -118,7 +127,7 @@ func writeSetupReport(w io.Writer) error {
 }
 
 // unpack extracts an archive into dir. Uploads are compressed, while berth cp sends a plain archive.
-func unpack(from io.Reader, dir string) error {
+func unpack(from io.Reader, dir string) (notice string, err error) {
 	buffered := bufio.NewReader(from)
 	from = buffered
 
@@ -127,11 +136,10 @@ func unpack(from io.Reader, dir string) error {
 	if string(start) == gzipMagic {
 		decompressed, err := gzip.NewReader(buffered)
 		if err != nil {
-			return err
+			return "", err
 		}
 		from = decompressed
 	}
 
-	_, err := archive.Unpack(from, dir, archive.Options{Trusted: true})
-	return err
+	return archive.UnpackInContainer(from, dir)
 }

@@ -15,7 +15,6 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/local"
 	"berth/cmd/berth/output"
-	"berth/internal/durablefile"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/snapshotfile"
@@ -39,7 +38,8 @@ You need secret.key to decrypt secrets. You need both files for other nodes to r
 server restored on a new disk.
 
 The default filename is the cluster name plus a timestamp. Use - to write to stdout. An
-existing file is replaced only after the new one is complete.`,
+existing file is replaced only after the new one is complete. It's kept as FILE.~1~, unless an
+earlier save replaced it.`,
 		Example: `  berth admin cluster snapshot save
   berth admin cluster snapshot save /mnt/backup/berth.snapshot`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -58,10 +58,10 @@ existing file is replaced only after the new one is complete.`,
 				file = snapshotFile(cluster.Name, time.Now())
 			}
 
-			// WriteFrom writes to a temporary file, and replaces the target only if the callback succeeds.
+			// SaveFile writes to a temporary file, and replaces the target only if the callback succeeds.
 			// Verifying the snapshot inside the callback ensures that a bad one never replaces a good one.
 			var head model.SnapshotHeader
-			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) (err error) {
+			err := a.SaveFile(file, func(w io.Writer) (err error) {
 				if err := cl.SaveSnapshot(c.Context(), w); err != nil {
 					return err
 				}

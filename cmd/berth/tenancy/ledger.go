@@ -12,7 +12,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
-	"berth/internal/durablefile"
 	"berth/internal/words"
 	"berth/model"
 )
@@ -52,7 +51,7 @@ The total is printed last, on stderr if the rows go to stdout.`,
 				return nil
 			}
 
-			if err := durablefile.WriteFrom(a.Env.Path(file), export); err != nil {
+			if err := a.SaveFile(file, export); err != nil {
 				return err
 			}
 			a.PrintLine("%s: %s", file, exporter.summary())

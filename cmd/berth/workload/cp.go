@@ -50,8 +50,8 @@ Use - as the local path to stream a tar archive to stdout, or from stdin into PA
 Archives from a container aren't sanitized, so don't extract them as root.
 
 Good to know:
-  - An existing file is replaced only after the new one is fully copied. If a job's file
-    replaces one that you wrote or edited, yours is kept as NAME.~1~.
+  - An existing file is replaced only after the new one is fully copied. If it has other
+    content that was written or edited at the destination, it's kept as NAME.~1~.
   - Files copied into a container belong to the container's user.
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,31 +34,64 @@ func addAllFilesFlag(c *cobra.Command, allFiles *bool) {
 	c.Flags().BoolVar(allFiles, "all-files", false, "include .git, berth.yaml and other files that your tools act on")
 }
 
-// unpackHere calls download to get a tar archive, and unpacks it to dir/name on this machine.
+// incompleteError is the error of a download that ran to its end, but lacks some files. Trying again won't help.
+type incompleteError struct{ error }
+
+func (e incompleteError) Unwrap() error { return e.error }
+
+// unpackHere calls download to get a tar archive, and unpacks it to dir/name on this machine. It backs up the user's
+// files before it replaces them.
 func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	destination := filepath.Join(dir, name)
 
-	options := archive.Options{Name: name, Skip: t.skip}
+	options := archive.Options{
+		Name:     name,
+		Skip:     t.skip,
+		OnBackup: t.noteBackup,
+		IsResult: o.isResult,
+		Source:   o.source,
+		OnSetAside: func(movedTo string) {
+			t.progress.Clear()
+			noteSetAside(a, filepath.Join(destination, movedTo))
+		},
+	}
 	if !o.allFiles {
 		options.Exclude = t.excludeProtected
 	}
 
-	// When downloading results, back up any of the user's own files they replace, and move other results aside.
-	if o.isResult {
-		options.OnBackup = t.noteBackup
-		options.Source = o.source
-		options.OnSetAside = func(movedTo string) {
-			t.progress.Clear()
-			noteSetAside(a, filepath.Join(destination, movedTo))
+	// Somebody who asks for all of a job's results has to learn if any are missing, even if it's just a link to a model.
+	wantsAll := o.source != ""
+	if wantsAll {
+		options.Skip = func(entry *tar.Header, reason string) {
+			t.skip(entry, reason)
+			t.fileIncomplete = t.fileIncomplete || !isLinkToCache(entry)
 		}
 	}
 
+	unpacked := false
 	err := pipe(download, func(r io.Reader) (err error) {
 		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options) // writing to t counts progress
+		unpacked = err == nil
 		return err
 	})
-	return t.finish(err, destination)
+	if !unpacked {
+		return t.finish(err, destination)
+	}
+
+	// The server reports missing files after it has sent the others.
+	t.fileIncomplete = t.fileIncomplete || (wantsAll && len(t.protected) > 0)
+	skipErr := t.finish(nil, destination)
+	if err != nil {
+		return incompleteError{err}
+	}
+	return skipErr
+}
+
+// isLinkToCache reports whether an entry is a symlink into a cache, such as the one that W&B makes to its debug log.
+// Caches are never results.
+func isLinkToCache(entry *tar.Header) bool {
+	return entry.Typeflag == tar.TypeSymlink && strings.Contains(entry.Linkname, "/.cache/")
 }
 
 // claimResultsDir creates dir if needed, and marks it as holding the results of source, a volume or job ID. Results
@@ -74,7 +108,7 @@ func claimResultsDir(a *cli.App, dir, source string, add func(*archive.ResultLis
 	}
 	defer root.Close()
 
-	list := archive.OpenResultList(root, func(name, backup string) { a.PrintNote("%s", backupText(name, backup)) })
+	list := archive.OpenResultList(root, a.NoteBackup)
 	movedTo, err := list.Claim(source)
 	if err != nil {
 		return err

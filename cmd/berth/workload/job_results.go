@@ -13,6 +13,8 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
+	"berth/internal/words"
 	"berth/model"
 	"berth/runtime/archive"
 )
@@ -28,6 +30,9 @@ func jobResultsCommand(a *cli.App) *cobra.Command {
 		Short: "Download a job's results",
 		Long: `Download the files a job wrote to its working directory, or those it wrote to its --results
 directory or $BERTH_RESULTS. They go to DIRECTORY (default: NAME-results).
+
+It says how much it will download, and fails if any results are missing, after it has
+downloaded the others.
 
 This works for running and finished jobs, and for deleted jobs whose volume still exists.
 Later uploads skip the downloaded files. If a result replaces a file that you wrote or
@@ -57,7 +62,11 @@ a deleted gang, specify a rank, e.g. train-0.`,
 
 			// An error isn't fatal here, because a deleted job's results may still be on its volume.
 			job, err := cl.Instances.Get(ctx, ref)
-			if err == nil && job.HasParts() && runID == "" { // an array or gang
+			isFound := err == nil
+			if isFound && job.Kind != model.KindJob {
+				return model.NotAJobError(job.Name)
+			}
+			if isFound && job.HasParts() && runID == "" { // an array or gang
 				return fetchAllPartResults(ctx, a, cl, job, to, allFiles)
 			}
 
@@ -65,6 +74,14 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			if err != nil {
 				return err
 			}
+			if isFound && runID != "" && !isRunOf(&runs[0], job) {
+				return cli.Usagef("--run: %s isn't a run of %s", runID, job.Name)
+			}
+			if kind := runs[0].Kind; kind != "" && kind != model.KindJob { // a deleted instance
+				return model.NotAJobError(runs[0].Volume)
+			}
+
+			noteResultsSize(ctx, a, cl, runs)
 			if err := fetchResults(ctx, a, cl, ref, runs, to, allFiles); err != nil {
 				return err
 			}
@@ -73,7 +90,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			if err != nil {
 				return nil //nolint:nilerr // the notes are optional
 			}
-			noteMissingResults(a, ref, []model.Volume{*volume})
+			noteLeftOut(a, []model.Volume{*volume})
 			if to != "-" {
 				noteResultsRetention(ctx, a, cl, volume)
 			}
@@ -84,6 +101,36 @@ a deleted gang, specify a rank, e.g. train-0.`,
 		"download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
 	addAllFilesFlag(c, &allFiles)
 	return c
+}
+
+// isRunOf reports whether a run belongs to a job, or to one of its tasks or ranks.
+func isRunOf(run *model.Run, job *model.Instance) bool {
+	return slices.Contains([]string{run.Instance, run.Group, run.Array}, job.ID)
+}
+
+// noteResultsSize tells the user how much a download of the runs' results will copy. Errors are left for the download
+// itself to report.
+func noteResultsSize(ctx context.Context, a *cli.App, cl *client.Client, runs []model.Run) {
+	var total model.ResultsSize
+	measured := false
+	for i := range runs {
+		size, err := cl.ResultsSize(ctx, runs[i].ID)
+		if err != nil {
+			total.IsAtLeast = total.IsAtLeast || model.CodeOf(err) != model.CodeNotFound
+			continue
+		}
+		measured = true
+		total.Bytes += size.Bytes
+		total.IsAtLeast = total.IsAtLeast || size.IsAtLeast
+	}
+
+	switch {
+	case !measured: // there's nothing to say
+	case total.IsAtLeast:
+		a.PrintNote("Downloading at least %s", words.Bytes(total.Bytes))
+	default:
+		a.PrintNote("Downloading %s", words.Bytes(total.Bytes))
+	}
 }
 
 // findRunsWithResults returns the runs to download results from. If id is set, that's just the run with that ID.
@@ -154,21 +201,21 @@ func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (insta
 }
 
 // fetchResults downloads a job's results to a directory, or to stdout if to is "-". runs must come from
-// findRunsWithResults, so runs[0] is on the latest volume. Failing to read an earlier volume is only a warning, since
-// that volume's node may never come back. Failing to read the latest volume is an error, unless it simply has no
-// results and an earlier volume does.
+// findRunsWithResults, so runs[0] is on the latest volume. If one volume can't be read, the others are still
+// downloaded, and fetchResults then returns an error. The latest volume may have no results if an earlier one does.
 func fetchResults(
 	ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool,
 ) error {
 	latestErr := fetchVolumeResults(ctx, a, cl, &runs[0], to, allFiles)
 
 	// The results from each earlier volume go in their own subdirectory.
+	var earlierErr error
 	for _, run := range runs[1:] {
 		subdir := model.ResultsDirName(run.Volume, run.Attempt)
 		if to == "-" {
-			a.PrintNote("Skipping results from an earlier volume (%s)", subdir)
-			a.PrintNote("To include them, download to a directory: berth job results %s", job)
-			continue
+			earlierErr = message.Errorf("results are incomplete: the archive lacks an earlier volume (%s)", subdir).
+				Advise("To include it, download to a directory: `berth job results %s`", job)
+			break
 		}
 
 		// Record the subdirectory as part of the downloaded results, and then fill it.
@@ -188,8 +235,13 @@ func fetchResults(
 		case run.Array != "" && model.CodeOf(err) == model.CodeNotFound:
 			// This is expected for a task in an array, whose volume is deleted if it's empty.
 		default:
-			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, subdir, cli.ErrorText(err))
+			earlierErr = message.Errorf("results are incomplete: can't download %s: %s", subdir, cli.ErrorText(err)).
+				Advise("To download only the latest attempt's: `berth job results %s --run %s`", job, runs[0].ID)
 		}
+	}
+
+	if earlierErr != nil && (latestErr == nil || model.CodeOf(latestErr) == model.CodeNotFound) {
+		return earlierErr
 	}
 	return latestErr
 }
@@ -222,16 +274,10 @@ func fetchVolumeResults(
 	return unpackHere(a, cmp.Or(dir, "."), name, options, download)
 }
 
-// noteMissingResults tells the user about files that the job wrote but the download didn't include, either because
-// they're private or because they don't count as results. It modifies volumes.
-func noteMissingResults(a *cli.App, job string, volumes []model.Volume) {
+// noteLeftOut tells the user about files that the job wrote but that aren't results, because the user chose others. It
+// modifies volumes.
+func noteLeftOut(a *cli.App, volumes []model.Volume) {
 	const maxNamed = 5
-
-	if i := slices.IndexFunc(volumes, func(v model.Volume) bool { return v.HasPrivateResults }); i >= 0 {
-		a.PrintNote("The files from the job's working directory are private")
-		a.PrintNote("To share them, ask %s to run: berth set %s --access results=members", volumes[i].Owner, job)
-		return
-	}
 
 	incomplete := slices.DeleteFunc(volumes, func(v model.Volume) bool { return v.LeftOut == "" })
 	if len(incomplete) == 0 {

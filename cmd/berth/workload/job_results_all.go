@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/internal/message"
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/jobmetrics"
@@ -34,20 +37,45 @@ func fetchAllPartResults(
 		return err
 	}
 
+	// Find the runs of all parts first, because the total size comes before the first download.
+	runsOf := make([][]model.Run, len(parts))
+	for i := range parts {
+		runsOf[i], err = findRunsOfPart(ctx, cl, &parts[i])
+		if err != nil {
+			return err
+		}
+	}
+	noteResultsSize(ctx, a, cl, slices.Concat(runsOf...))
+
+	expected := map[string]bool{} // the IDs of the parts that may have left results
+	for i := range reports {
+		expected[reports[i].Instance] = reports[i].MayHaveFiles()
+	}
+
 	copied := 0
 	failed := 0
 	for i := range parts {
 		if ctx.Err() != nil {
 			break
 		}
+		if len(runsOf[i]) == 0 {
+			continue
+		}
 
-		hasResults, err := fetchPartResults(ctx, a, cl, &parts[i], to, allFiles)
+		err := fetchPartResults(ctx, a, cl, &parts[i], runsOf[i], to, allFiles)
 		switch {
-		case err != nil:
+		case err == nil:
+			copied++
+		case model.CodeOf(err) == model.CodeNotFound && !expected[parts[i].ID]:
+			// The part wrote nothing, so its volume was deleted.
+		default:
 			failed++
 			a.PrintNote("%s: %s", parts[i].Name, cli.ErrorText(err))
-		case hasResults:
-			copied++
+			if failed == 1 { // the parts tend to have the same problem
+				for _, line := range message.Of(err).AdviceLines() {
+					a.PrintNote("%s", line)
+				}
+			}
 		}
 	}
 
@@ -58,13 +86,14 @@ func fetchAllPartResults(
 
 	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)",
 		copied, words.Count(len(parts), noun), to, model.TaskTableName)
+	if failed > 0 {
+		return fmt.Errorf("results are missing or incomplete for %s", words.Count(failed, noun))
+	}
+
 	if volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Instance: job.ID}); err == nil {
-		noteMissingResults(a, job.Name, volumes)
+		noteLeftOut(a, volumes)
 	}
 	a.PrintNote("Results are kept %s", jobRetentionText(job))
-	if failed > 0 {
-		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))
-	}
 	return ctx.Err()
 }
 
@@ -94,41 +123,38 @@ func listContainers(
 	return containers, reports, nil
 }
 
-// fetchPartResults downloads the results of one task or rank into a numbered subdirectory of the directory to. Having
-// no results isn't an error.
-func fetchPartResults(
-	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, to string, allFiles bool,
-) (hasResults bool, err error) {
+// findRunsOfPart is like findRunsWithResults for one task or rank. It returns no runs if the part can't have results.
+func findRunsOfPart(ctx context.Context, cl *client.Client, part *model.Instance) ([]model.Run, error) {
 	if !partMayHaveResults(part) {
-		return false, nil
+		return nil, nil
 	}
 
 	// In the usual case of one attempt that started, there's no need to look up the runs.
-	runs := []model.Run{{ID: part.Run, Volume: part.Volume}}
-	if part.Attempts > 1 || !latestRunMayHaveStarted(part) {
-		runs, err = findRunsWithResults(ctx, cl, part.ID, "")
-		if model.CodeOf(err) == model.CodeConflict { // no attempt has started
-			return false, nil
-		}
-		if err != nil {
-			return false, err
-		}
+	if part.Attempts <= 1 && latestRunMayHaveStarted(part) {
+		return []model.Run{{ID: part.Run, Volume: part.Volume}}, nil
 	}
 
-	copyResults := func() error {
-		return fetchResults(ctx, a, cl, part.Name, runs, filepath.Join(to, part.PartNumber()), allFiles)
+	runs, err := findRunsWithResults(ctx, cl, part.ID, "")
+	if model.CodeOf(err) == model.CodeConflict { // no attempt has started
+		return nil, nil
 	}
+	return runs, err
+}
+
+// fetchPartResults downloads the results of one task or rank into a numbered subdirectory of the directory to.
+func fetchPartResults(
+	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, runs []model.Run, to string, allFiles bool,
+) error {
+	dir := filepath.Join(to, part.PartNumber())
+	err := fetchResults(ctx, a, cl, part.Name, runs, dir, allFiles)
 
 	// A task's volume is deleted if it's empty when the task ends. If that happens during the copy, the copy fails with
 	// a conflict, so retry once.
-	err = copyResults()
-	if model.CodeOf(err) == model.CodeConflict {
-		err = copyResults()
+	_, ranToEnd := errors.AsType[incompleteError](err)
+	if model.CodeOf(err) == model.CodeConflict && !ranToEnd {
+		return fetchResults(ctx, a, cl, part.Name, runs, dir, allFiles)
 	}
-	if model.CodeOf(err) == model.CodeNotFound {
-		return false, nil
-	}
-	return err == nil, err
+	return err
 }
 
 // partMayHaveResults reports whether it's worth asking the server for the results of a task or rank.

@@ -68,11 +68,7 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 
 // noteBackup records that an existing file was renamed to backup before it was replaced.
 func (t *transfer) noteBackup(name, backup string) {
-	t.addNote(backupText(name, backup), false /* fileIncomplete */)
-}
-
-func backupText(name, backup string) string {
-	return fmt.Sprintf("Replaced %.200q; your version is now %.200q", name, backup)
+	t.addNote(cli.BackupText(name, backup), false /* fileIncomplete */)
 }
 
 // pack writes an archive of local files.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -132,8 +133,9 @@ func lastBackupText(v *model.Volume) string {
 		text += ", up to date"
 	} else if !v.ResultsBackupAt.IsZero() {
 		text += "; results backed up " + output.Time(v.ResultsBackupAt)
-		if v.LeftOut != "" {
-			text += ", but not " + v.LeftOut
+		missing := slices.DeleteFunc([]string{v.NotBackedUp, v.LeftOut}, func(names string) bool { return names == "" })
+		if len(missing) > 0 {
+			text += ", but not " + strings.Join(missing, ", ")
 		}
 	}
 

@@ -183,7 +183,26 @@ func (h *Host) RunMetrics(_ context.Context, request jobmetrics.Request) (summar
 }
 
 // CopyTo implements [model.NodeService], and always fails.
-func (h *Host) CopyTo(context.Context, string, string, io.Reader) error { return errNoDisk }
+func (h *Host) CopyTo(context.Context, string, string, io.Reader) (string, error) {
+	return "", errNoDisk
+}
+
+// CopyResultsForBackup implements [model.NodeService]. Simulated results are small, so it leaves nothing out.
+func (h *Host) CopyResultsForBackup(ctx context.Context, disk string, _ int64, w io.Writer) error {
+	return h.CopyFrom(ctx, disk, model.AllResults, w)
+}
+
+// MeasureResults implements [model.NodeService].
+func (h *Host) MeasureResults(_ context.Context, run, _ string) (size model.ResultsSize, err error) {
+	_, tree, err := h.findFiles(run, runtime.ResultsPath)
+	if err != nil {
+		return size, err
+	}
+	for _, p := range tree.pathsUnder(runtime.ResultsPath) {
+		size.Bytes += int64(len(tree[p]))
+	}
+	return size, nil
+}
 
 // StoreUpload implements [model.NodeService]. It hashes the archive and discards it.
 func (h *Host) StoreUpload(_ context.Context, uploader string, archive io.Reader) (model.Upload, error) {

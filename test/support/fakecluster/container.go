@@ -388,12 +388,23 @@ func (c *cluster) ListFiles(_ context.Context, _, name string) (*listing.Listing
 	return l, nil
 }
 
+// CopyResultsForBackup copies all results, since a fake job has no collected ones.
+func (c *cluster) CopyResultsForBackup(ctx context.Context, disk string, _ int64, w io.Writer) error {
+	return c.CopyFrom(ctx, disk, model.AllResults, w)
+}
+
+// MeasureResults adds up the results.
+func (c *cluster) MeasureResults(context.Context, string, string) (model.ResultsSize, error) {
+	source := archive.Source{Path: filepath.Join(c.containers.dir, "results"), Name: "results"}
+	stats, err := archive.Pack(io.Discard, func(error) {}, source)
+	return model.ResultsSize{Bytes: stats.Bytes}, err
+}
+
 // CopyTo unpacks a tar archive.
-func (c *cluster) CopyTo(_ context.Context, _, dir string, r io.Reader) error {
-	options := archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}}
-	_, err := archive.Unpack(r, filepath.Join(c.containers.dir, dir), options)
+func (c *cluster) CopyTo(_ context.Context, _, dir string, r io.Reader) (notice string, err error) {
+	notice, err = archive.UnpackInContainer(r, filepath.Join(c.containers.dir, dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return model.Errorf(model.CodeNotFound, "there is no directory %s in the container", dir)
+		return "", model.Errorf(model.CodeNotFound, "there is no directory %s in the container", dir)
 	}
-	return err
+	return notice, err
 }
