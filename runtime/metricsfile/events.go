@@ -180,7 +180,7 @@ func (r *eventReader) addScalar(tag []byte, step int64, number float64) {
 	if s.count == 0 {
 		s.isAxis = isProgress(s.name)
 	}
-	s.add(value{number: number, isNumber: true}, "step", float64(step))
+	s.add(value{number: number, isNumber: true}, position{axis: "step", step: float64(step)})
 }
 
 // scalarOf returns the number in one of a summary's values, if it's a plain float or a tensor without dimensions.

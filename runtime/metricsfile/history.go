@@ -42,7 +42,7 @@ func (h *History) Validate() error {
 	}
 
 	for _, t := range slices.Concat(h.Logged, h.Reported) {
-		if len(t.Name) > jobmetrics.MaxName || len(t.Text) > jobmetrics.MaxText+len("…") {
+		if max(len(t.Name), len(t.SharedName)) > jobmetrics.MaxName || len(t.Text) > jobmetrics.MaxText+len("…") {
 			return errors.New("text is too long")
 		}
 		if t.Curve != nil && !isValidCurve(t.Curve) {

@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"berth/model/jobmetrics"
 )
@@ -34,10 +31,7 @@ func (a *attempt) addLog(file File, source string, found contents) {
 	})
 	inSameDir := path.Dir(file.Name) == path.Dir(latest.newest.Name)
 
-	// The first two cases are exceptions that keep the log in the latest run.
 	switch {
-	case inSameDir && wasStartedBefore(file, latest.newest.Modified):
-		// The ranks of one training often write to one directory side by side.
 	case latest.number == 0 && a.history.isResumedBy(later):
 		// However many logs resume the interrupted run, they're all part of it.
 	case startsNewRun(earlier, later, inSameDir):
@@ -50,14 +44,6 @@ func (a *attempt) addLog(file File, source string, found contents) {
 		later[i].Run = latest.number
 	}
 	a.logged = mergeTracks(a.logged, later, (*track).extend)
-}
-
-// wasStartedBefore reports whether a log is an event file that was created before t. Its name has that time in seconds.
-func wasStartedBefore(file File, t time.Time) bool {
-	_, rest, _ := strings.Cut(path.Base(file.Name), ".tfevents.")
-	digits, _, _ := strings.Cut(rest, ".")
-	seconds, err := strconv.ParseInt(digits, 10, 64)
-	return err == nil && seconds < t.Unix()
 }
 
 // isResumedBy reports whether any of a log's tracks continues a curve of the run that the restart interrupted.
@@ -162,23 +148,28 @@ func latestRuns(tracks []track) map[string]int {
 	return latest
 }
 
-// markSuperseded sets isSuperseded in the tracks whose metric a later run has logged too.
+// markSuperseded sets isSuperseded in the tracks whose metric a later run has logged too, and isRepeated in all the
+// tracks of such a metric.
 func markSuperseded(tracks []track) {
 	latest := map[trackKey]int{} // the keys have no run
+	runs := map[trackKey]int{}
 	for _, t := range tracks {
 		metric := trackKey{source: t.Source, name: t.Name}
 		latest[metric] = max(latest[metric], t.Run)
+		runs[metric]++
 	}
 
 	for i, t := range tracks {
-		tracks[i].isSuperseded = t.Run < latest[trackKey{source: t.Source, name: t.Name}]
+		metric := trackKey{source: t.Source, name: t.Name}
+		tracks[i].isSuperseded = t.Run < latest[metric]
+		tracks[i].isRepeated = runs[metric] > 1 && !isProgress(t.Name)
 	}
 }
 
-// runPrefix returns the first element of a superseded track's name.
+// runPrefix returns the first element of a repeated track's name.
 func runPrefix(number int) string { return fmt.Sprint("run", number+1) }
 
-// describeRuns says which run the metrics are from, since a sweep is ranked by them. It returns "" if there's only one.
+// describeRuns explains the prefixes of a job that has several runs. It returns "" if there's only one.
 func describeRuns(tracks []track) string {
 	runs := 1
 	for _, t := range tracks {
@@ -188,6 +179,6 @@ func describeRuns(tracks []track) string {
 	if runs == 1 {
 		return ""
 	}
-	return fmt.Sprintf("the logs have %d separate runs. A metric is from the latest run unless it has a prefix like %s/",
+	return fmt.Sprintf("the logs have %d separate runs. A metric that several of them have gets a prefix like %s/",
 		runs, runPrefix(0))
 }

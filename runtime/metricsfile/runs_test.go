@@ -2,6 +2,7 @@ package metricsfile
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -38,26 +39,26 @@ func TestFoldsAreSeparateRuns(t *testing.T) {
 	}{
 		{
 			"the same steps", []string{scalars("loss", 3, 1, 2), scalars("loss", 2, 1, 2)},
-			"loss=2 step[1:2 2:2], run1/loss=3 step[1:3 2:3]",
+			"run1/loss=3 step[1:3 2:3], run2/loss=2 step[1:2 2:2]",
 		},
 		{
 			"different sizes", []string{scalars("loss", 3, 10, 20), scalars("loss", 2, 11, 22)},
-			"loss=2 step[11:2 22:2], run1/loss=3 step[10:3 20:3]",
+			"run1/loss=3 step[10:3 20:3], run2/loss=2 step[11:2 22:2]",
 		},
 		{
 			"the same first value", []string{scalars("loss", 3, 1, 2), scalars("loss", 3, 1) + scalars("loss", 2, 2)},
-			"loss=2 step[1:3 2:2], run1/loss=3 step[1:3 2:3]",
+			"run1/loss=3 step[1:3 2:3], run2/loss=2 step[1:3 2:2]",
 		},
-		{"only scores", []string{scalars("score", 3, 0), scalars("score", 2, 0)}, "score=2, run1/score=3"},
+		{"only scores", []string{scalars("score", 3, 0), scalars("score", 2, 0)}, "run1/score=3, run2/score=2"},
 		{
 			"each one tested",
 			[]string{scalars("loss", 3, 1, 2), scalars("test", 5, 0), scalars("loss", 2, 1, 2), scalars("test", 4, 0)},
-			"loss=2 step[1:2 2:2], test=4, run1/loss=3 step[1:3 2:3], run1/test=5",
+			"run1/loss=3 step[1:3 2:3], run1/test=5, run2/loss=2 step[1:2 2:2], run2/test=4",
 		},
 		{
 			"the last one not tested yet",
 			[]string{scalars("loss", 3, 1, 2), scalars("test", 5, 0), scalars("loss", 2, 1, 2)},
-			"test=5, loss=2 step[1:2 2:2], run1/loss=3 step[1:3 2:3]",
+			"run1/loss=3 step[1:3 2:3], test=5, run2/loss=2 step[1:2 2:2]",
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -104,15 +105,55 @@ func TestLogsOfOneRun(t *testing.T) {
 	j.want("runtime=2", Restart{})
 }
 
+// Processes that write to one directory at the same time may be ranks or folds. Only copies count as one run.
 func TestRunsInOneDirectory(t *testing.T) {
 	j := newJob(t)
-	for _, name := range []string{j.eventFileName("rank0"), j.eventFileName("rank1")} {
-		j.write(name, scalars("loss", float32(len(j.files)), 1, 2))
-	}
+	names := []string{j.eventFileName("a"), j.eventFileName("b"), j.eventFileName("c")}
+	j.write(names[0], scalars("loss", 1, 1, 2))
+	j.write(names[1], scalars("loss", 1, 1, 2))
 	j.want("loss=1 step[1:1 2:1]", Restart{})
 
-	j.write(j.eventFileName("fold1"), scalars("loss", 2, 1, 2))
-	j.wantRuns(2, "loss=2 step[1:2 2:2], run1/loss=1 step[1:1 2:1]", Restart{})
+	j.write(names[2], scalars("loss", 2, 1, 2))
+	j.wantRuns(2, "run1/loss=1 step[1:1 2:1], run2/loss=2 step[1:2 2:2]", Restart{})
+}
+
+func TestChoicesOfAName(t *testing.T) {
+	const (
+		runs  = "run1/loss run2/loss"
+		folds = `{"fold": 0, "loss": 3}` + "\n" + `{"fold": 1, "loss": 2}` + "\n"
+		mean  = `{"loss": 2.5}` + "\n"
+	)
+	first := scalars("loss", 3, 1, 2, 3)
+	second := scalars("loss", 2, 1, 2, 3)
+
+	for name, test := range map[string]struct {
+		files []string // pairs of a name and its content
+		want  string
+	}{
+		"versions":       {[]string{"version_0/a.tfevents.1", first, "version_1/a.tfevents.1", second}, runs},
+		"directories":    {[]string{"a/a.tfevents.1", first, "b/a.tfevents.1", second}, "a/loss b/loss"},
+		"one event file": {[]string{"a.tfevents.1", first + second}, runs},
+		"one CSV file":   {[]string{"log.csv", "epoch,loss\n1,3\n2,3\n1,2\n2,2\n"}, runs},
+		"fold key":       {[]string{"metrics.json", folds}, runs},
+
+		"mean after the folds": {[]string{"metrics.json", folds + mean}, ""},
+		"mean of the versions": {[]string{"version_0/a.tfevents.1", first, "version_1/a.tfevents.1", second, "metrics.json", mean}, ""},
+		"resumed":              {[]string{"version_0/a.tfevents.1", first, "version_1/a.tfevents.1", scalars("loss", 2, 3, 4)}, ""},
+		"resumed in one file":  {[]string{"a.tfevents.1", first + scalars("loss", 2, 2, 3, 4)}, ""},
+		"evaluated again":      {[]string{"a.tfevents.1", first + scalars("loss", 2, 0)}, ""},
+		"steps in each epoch":  {[]string{"log.csv", "epoch,step,loss\n1,1,3\n1,2,3\n2,1,2\n2,2,2\n"}, ""},
+		"many short counters":  {[]string{"a.tfevents.1", strings.Repeat(first, maxPasses+1)}, ""},
+	} {
+		j := newJob(t)
+		for file := range slices.Chunk(test.files, 2) {
+			j.write(file[0], file[1])
+		}
+
+		choices := jobmetrics.Choices([]jobmetrics.Report{{Summary: j.summary()}}, "loss")
+		if got := strings.Join(choices, " "); got != test.want {
+			t.Errorf("%s: got the choices %q, want %q", name, got, test.want)
+		}
+	}
 }
 
 func TestSeveralLogsResumeOneRun(t *testing.T) {
@@ -148,7 +189,7 @@ func TestNumberOfTrainerStatesIsLimited(t *testing.T) {
 }
 
 func TestRunsInEachFormat(t *testing.T) {
-	const want = "step=2, loss=1 step[1:2 2:1], run1/loss=3 step[1:4 2:3]"
+	const want = "run1/loss=3 step[1:4 2:3], step=2, run2/loss=1 step[1:2 2:1]"
 
 	j := newJob(t)
 	j.write("version_0/metrics.csv", "step,loss\n1,4\n2,3\n")
@@ -167,7 +208,7 @@ func TestRunsInEachFormat(t *testing.T) {
 		j.write(day+"/train/a.tfevents.1", scalars("loss", float32(i), 1))
 		j.write(day+"/validation/a.tfevents.1", scalars("loss", float32(i), 1))
 	}
-	j.wantRuns(2, "train/loss=1, validation/loss=1, run1/train/loss=0, run1/validation/loss=0", Restart{})
+	j.wantRuns(2, "run1/train/loss=0, run1/validation/loss=0, run2/train/loss=1, run2/validation/loss=1", Restart{})
 }
 
 func TestRestartContinuesTheLatestRun(t *testing.T) {
@@ -177,15 +218,16 @@ func TestRestartContinuesTheLatestRun(t *testing.T) {
 
 	j.restart()
 	j.writeVersions(scalars("loss", 3, 3))
-	j.wantRuns(2, "loss=3 step[1:4 2:4 3:3] restarts[3], "+first, resumed)
+	j.wantRuns(2, first+", run2/loss=3 step[1:4 2:4 3:3] restarts[3]", resumed)
 
 	const second = "run2/loss=3 step[1:4 2:4 3:3] restarts[3]"
 	j.writeVersions(scalars("loss", 2, 1, 2))
-	j.wantRuns(3, "loss=2 step[1:2 2:2], "+first+", "+second, resumed)
+	j.wantRuns(3, first+", "+second+", run3/loss=2 step[1:2 2:2]", resumed)
 
 	j.restart()
 	j.write("moved/a.tfevents.1", scalars("loss", 1, 1, 2))
-	j.wantRuns(3, "loss=1 step[1:1 2:1] restarts[1], "+first+", "+second, Restart{StartedOverAfter: "step 2"})
+	j.wantRuns(3, first+", "+second+", run3/loss=1 step[1:1 2:1] restarts[1]",
+		Restart{StartedOverAfter: "step 2"})
 }
 
 func TestEarlierRunsHideNothing(t *testing.T) {
@@ -199,7 +241,7 @@ func TestEarlierRunsHideNothing(t *testing.T) {
 	}
 
 	s := j.summary()
-	for _, name := range []string{"val_loss", "norm49", "run1/val_loss", "run2/val_loss"} {
+	for _, name := range []string{"run3/val_loss", "run3/norm49", "run1/val_loss", "run2/val_loss"} {
 		metricOf(t, s, name)
 	}
 }

@@ -23,6 +23,7 @@ type series struct {
 	last   value
 	count  float64 // numbers seen so far, plus an estimate for the unread parts of the file
 	points []point
+	passes passes
 
 	// axis is the key to use as the x axis. It's empty unless every number was logged with the same axis key, and that
 	// key's value never decreased.
@@ -35,9 +36,11 @@ type point struct {
 	value float64
 }
 
-// add appends v to the series. axis and step are the name and value of the axis key in the same record. axis is
-// empty if the record has no such key.
-func (s *series) add(v value, axis string, step float64) {
+// add appends v to the series. at is the position of its record.
+func (s *series) add(v value, at position) {
+	axis := at.axis
+	step := at.step
+
 	s.last = v
 	if !v.isNumber {
 		// Copy the text, because the reader reuses its buffer. Keep one byte more than the limit, so that
@@ -45,6 +48,8 @@ func (s *series) add(v value, axis string, step float64) {
 		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)])
 		return
 	}
+
+	s.passes.add(at, v.number)
 
 	// A job that resumes from a checkpoint repeats some steps. Drop the earlier values for those steps.
 	if s.axis != "" && axis == s.axis && s.isResumedAt(step) {

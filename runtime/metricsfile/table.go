@@ -24,6 +24,9 @@ func newTable() *table { return &table{byName: map[string]*series{}} }
 // axisKeys lists the keys that measure a job's progress, in order of preference.
 var axisKeys = []string{"step", "global_step", "_step", "steps", "iteration", "iter", "epoch"}
 
+// foldKey is the key that says which fold of a cross-validation a record is from.
+const foldKey = "fold"
+
 // isProgress reports whether a metric measures progress, so that it needs no curve of its own. That includes prefixed
 // names such as "train/epoch", although only the plain axisKeys can be a record's axis.
 func isProgress(name string) bool { return slices.Contains(axisKeys, path.Base(name)) }
@@ -42,8 +45,7 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 // record holds values that were logged together.
 type record struct {
 	entries []entry
-	axis    string  // the most preferred of axisKeys that the record has, or empty if it has none
-	step    float64 // the value of that key
+	position
 }
 
 type entry struct {
@@ -60,6 +62,14 @@ func (r *record) add(s *series, key []byte, v value) {
 	if betterAxis && v.isNumber && isFinite(v.number) {
 		r.axis = axisKeys[axisIndex]
 		r.step = v.number
+	}
+
+	if v.isNumber && string(key) == "epoch" {
+		r.epoch = v.number
+	}
+	if v.isNumber && string(key) == foldKey {
+		r.hasFold = true
+		r.fold = v.number
 	}
 
 	// A record can repeat a key, so the limit on series doesn't bound the number of entries.
@@ -101,7 +111,7 @@ func (t *table) hasSpaceFor(name []byte) bool {
 
 func (t *table) add(r *record) {
 	for _, e := range r.entries {
-		e.series.add(e.value, r.axis, r.step)
+		e.series.add(e.value, r.position)
 	}
 }
 
@@ -115,7 +125,7 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 		}
 		*s = series{name: s.name, points: s.points[:0]} // a list replaces the earlier values of its key
 	}
-	s.add(v, "", 0) // list elements have no axis key, so they're plotted by position
+	s.add(v, position{}) // list elements have no axis key, so they're plotted by position
 	return s
 }
 
@@ -142,6 +152,7 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 	}
 	limit := pointsPerCurve(curves)
 
+	var ofPasses []jobmetrics.Metric // they come last, so that they're the first to be left out
 	for _, s := range t.all {
 		m := jobmetrics.Metric{Name: strings.ToValidUTF8(s.name, "?")}
 		v := s.last
@@ -152,16 +163,31 @@ func (t *table) metrics() (metrics []jobmetrics.Metric) {
 			m.Text = strings.ToValidUTF8(string(v.text[:jobmetrics.MaxText]), "") + "…"
 		case !v.isNumber:
 			m.Text = strings.ToValidUTF8(string(v.text), "?")
-		case isFinite(v.number):
-			m.Value = &v.number
 		default:
-			// Spell NaN and the infinities the way Python writes them.
-			text := strconv.FormatFloat(v.number, 'g', -1, 64)
-			m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(text)
+			setNumber(&m, v.number)
 		}
-
 		m.Curve = s.curve(limit)
+
+		if !s.isAxis && s.name != foldKey {
+			passes := s.passes.metrics(m.Name)
+			if len(passes) > 0 && !s.passes.hasSummary {
+				m.SharedName = m.Name
+			}
+			ofPasses = append(ofPasses, passes...)
+		}
 		metrics = append(metrics, m)
 	}
-	return metrics
+	return append(metrics, ofPasses...)
+}
+
+// setNumber sets a metric's last value.
+func setNumber(m *jobmetrics.Metric, number float64) {
+	if isFinite(number) {
+		m.Value = &number
+		return
+	}
+
+	// Spell NaN and the infinities the way Python writes them.
+	text := strconv.FormatFloat(number, 'g', -1, 64)
+	m.Text = strings.NewReplacer("+Inf", "Infinity", "-Inf", "-Infinity").Replace(text)
 }

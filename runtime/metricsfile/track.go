@@ -1,6 +1,7 @@
 package metricsfile
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -20,6 +21,7 @@ type track struct {
 	jobmetrics.Metric
 
 	isSuperseded bool // a later run in the same source has logged this metric too
+	isRepeated   bool // any other run in the same source has
 
 	// These are copied from the contents of the track's first file in the current attempt.
 	isAppended, isCumulative bool
@@ -107,6 +109,7 @@ func (t *track) extend(later track) {
 func (t *track) setValue(from track) {
 	t.Value = from.Value
 	t.Text = from.Text
+	t.SharedName = from.SharedName
 	t.IsPrivate = from.IsPrivate
 }
 
@@ -140,7 +143,8 @@ func splice(earlier, later *jobmetrics.Curve) *jobmetrics.Curve {
 // source as a prefix, as in "validation/epoch_loss", or the whole source if that's not enough. Other names have no
 // prefix, so that they're the same for the tasks of a sweep, which often log to differently named directories.
 //
-// Superseded tracks come last, and have their run in front of that name, as in "run1/val_loss".
+// Repeated tracks have their run in front of that name, as in "run1/val_loss". No run gets the plain name, because a
+// sweep would then be ranked by one of its folds. Each track with a prefix has the name without it as its SharedName.
 func withUniqueNames(tracks []track) []track {
 	tracks = withoutRepeatedProgress(tracks)
 
@@ -155,21 +159,20 @@ func withUniqueNames(tracks []track) []track {
 		}
 	}
 
-	latest := slices.DeleteFunc(slices.Clone(tracks), func(t track) bool { return t.isSuperseded })
-	superseded := slices.DeleteFunc(tracks, func(t track) bool { return !t.isSuperseded })
-
 	// Give each track the shortest name that's unique. If a name is taken anyway, add a number.
 	var named []track
 	taken := map[string]bool{}
-	for _, t := range slices.Concat(latest, superseded) {
+	for _, t := range tracks {
 		name := t.Name
 		if nameUses[name] > 1 {
+			t.SharedName = cmp.Or(t.SharedName, name)
 			name = shortName(t)
 			if shortNameUses[name] > 1 {
 				name = path.Join(t.Source, t.Name)
 			}
 		}
-		if t.isSuperseded {
+		if t.isRepeated {
+			t.SharedName = cmp.Or(t.SharedName, name)
 			name = runPrefix(t.Run) + "/" + name
 		}
 

@@ -153,6 +153,10 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 		sign = -1
 	}
 
+	if choices := jobmetrics.Choices(reports, name); len(choices) > 0 {
+		return cli.Usagef("--sort: %q could mean several runs: %s", name, words.Sanitize(strings.Join(choices, ", "))).
+			Advise("Pass one of those, or have the job write their mean to $BERTH_RESULTS/metrics.json")
+	}
 	if !slices.Contains(names, name) {
 		return cli.Usagef("--sort: unknown metric %q", name).
 			Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
@@ -160,7 +164,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 
 	sortKey := func(r jobmetrics.Report) float64 {
 		for _, m := range r.Metrics {
-			if m.Name == name && m.Value != nil {
+			if m.Name == name && m.SharedName != name && m.Value != nil {
 				return sign * *m.Value
 			}
 		}

@@ -21,7 +21,7 @@ import { readMetrics } from "../job/data";
 import { formatMetric, hasDiverged, isProgress, type Report, titleOf, withoutSilentRanks } from "../job/metrics";
 import { scaleOf } from "../job/scale";
 import { chosenMetric } from "../sweep/data";
-import { namesOf } from "../sweep/runs";
+import { rankingOf } from "../sweep/runs";
 
 /** A job, or one task of a sweep. */
 interface Row {
@@ -82,7 +82,7 @@ export function Compare() {
 
   const rows = resource.value.value;
   const reports = rows?.map(({ report }) => report as Report) ?? [];
-  const names = namesOf(reports, /* onlyNumbers */ true).filter((name) => !isProgress(name));
+  const names = rankingOf(reports, "").names.filter((name) => !isProgress(name));
   const metric = chosenMetric(reports);
 
   // The metric in the chart comes first among the table's metric columns.

@@ -8,8 +8,8 @@ import { canReadResults } from "../../me";
 import type { Instance } from "../../model";
 import { query } from "../../router";
 import { readMetrics, useMetrics } from "../job/data";
-import { isProgress, type Report } from "../job/metrics";
-import { namesOf } from "./runs";
+import type { Report } from "../job/metrics";
+import { rankingOf } from "./runs";
 
 /**
  * Returns the forecast of when a budget will run out and stop the tasks. It's part of a running task's price. Each
@@ -90,12 +90,8 @@ export function useReports(array: Instance) {
   return reports;
 }
 
-/** Returns the metric named in the URL, falling back to the most important one, or "" if there is none. */
+/** Returns the metric to chart: the one named in the URL, or else the most important one. It's "" if there is none. */
 export function chosenMetric(reports: Report[]): string {
-  const onlyNumbers = true;
-  const names = namesOf(reports, onlyNumbers);
-  if (names.includes(query("metric"))) return query("metric");
-
-  // The names are sorted by importance. Skip counters such as the step, which say nothing about quality.
-  return names.find((name) => !isProgress(name)) ?? "";
+  const { name, choices } = rankingOf(reports, query("metric"));
+  return name || (choices[0] ?? "");
 }

@@ -22,12 +22,12 @@ import { AgainButton } from "../job/again";
 import { isLive } from "../job/data";
 import { isLowerBetter, type Report, titleOf } from "../job/metrics";
 import { Curves } from "./curves";
-import { chosenMetric, useBudgetForecast, useTasks, useReports } from "./data";
+import { useBudgetForecast, useTasks, useReports } from "./data";
 import { Facts } from "./facts";
 import { Axes, Grid } from "./grid";
 import { Problems, Sentence, StartOvers } from "./headline";
 import { layoutOf } from "./layout";
-import { bestOf, namesOf, parametersOf, runsOf, usualTimeOf } from "./runs";
+import { bestOf, namesOf, parametersOf, rankingOf, runsOf, usualTimeOf } from "./runs";
 import { RunsTable } from "./table";
 import type { SweepView } from "./view";
 
@@ -44,7 +44,8 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
 
   // The URL can choose the goal and its direction. Otherwise, both are guessed from the metrics' names.
   const reports = reportsResource.value.value ?? noReports;
-  const goalName = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
+  const ranking = useMemo(() => rankingOf(reports, query("metric")), [reports, query("metric")]);
+  const goalName = ranking.name;
   const chosenDirection = query("better");
   const goal = {
     name: goalName,
@@ -76,7 +77,8 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
 
   const { running } = array.job_array!.counts;
   const isRunning = running > 0 && array.desired === "running";
-  const chart = hasGoal ? <Curves view={view} /> : <NoMetrics array={array} />;
+  const noChart = ranking.choices.length ? <Choices names={ranking.choices} /> : <NoMetrics array={array} />;
+  const chart = hasGoal ? <Curves view={view} /> : noChart;
 
   return (
     <>
@@ -113,7 +115,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
       <StartOvers runs={runs} />
       <div class="sweep block">
         <Section
-          title={isLoaded ? <MetricChoice view={view} reports={reports} /> : <Skeleton width={120} />}
+          title={isLoaded ? <MetricChoice view={view} names={ranking.names} /> : <Skeleton width={120} />}
           note={isLoaded && <Axes view={view} layout={layout} />}
         >
           {isLoaded ? <Grid view={view} layout={layout} /> : <Skeleton width="100%" height={240} />}
@@ -143,11 +145,8 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
 }
 
 /** The grid's title, which lets the user choose the goal. Without a goal, the grid only shows progress. */
-function MetricChoice({ view: { goal }, reports }: { view: SweepView; reports: Report[] }) {
+function MetricChoice({ view: { goal }, names }: { view: SweepView; names: string[] }) {
   if (!goal.name) return <>Progress</>;
-
-  const onlyNumbers = true;
-  const names = namesOf(reports, onlyNumbers);
 
   return (
     <select
@@ -163,6 +162,24 @@ function MetricChoice({ view: { goal }, reports }: { view: SweepView; reports: R
         </option>
       ))}
     </select>
+  );
+}
+
+/** Takes the chart's place if each task has several runs, such as folds, since none of them stands for the task. */
+function Choices({ names }: { names: string[] }) {
+  return (
+    <Section title="Choose a metric to rank by" class="sweep-hint">
+      <p class="soft">
+        The tasks have several runs. To rank by their mean, write it to <code>$BERTH_RESULTS/metrics.json</code>.
+      </p>
+      <p class="sweep-choices">
+        {names.map((name) => (
+          <button key={name} type="button" onClick={() => setQuery({ metric: name, better: "", sort: "" })}>
+            {name}
+          </button>
+        ))}
+      </p>
+    </Section>
   );
 }
 

@@ -6,7 +6,15 @@ import type { StateKind } from "../../components/badges";
 import { count } from "../../format";
 import { sumOf } from "../../lists";
 import type { Instance } from "../../model";
-import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } from "../job/metrics";
+import {
+  byImportance,
+  importanceOf,
+  isNumeric,
+  isProgress,
+  type Metric,
+  type MetricCurve,
+  type Report,
+} from "../job/metrics";
 
 /** One task of a job array, together with its results. */
 export interface SweepRun {
@@ -61,6 +69,56 @@ export function namesOf(reports: Report[], onlyNumbers = false): string[] {
   return byImportance([...names]);
 }
 
+/**
+ * Returns the metrics that a name could mean, if a task has logged it in several runs or directories. The result is
+ * empty if some task has also reported one value for all of them, such as the mean. This matches jobmetrics.Choices.
+ */
+function choicesOf(reports: Report[], name: string): string[] {
+  const choices = new Set<string>();
+  for (const { metrics = [] } of reports) {
+    const shared = metrics.filter((metric) => metric.shared_name === name);
+    const isSettled = metrics.some((metric) => metric.name === name && !metric.shared_name);
+    if (shared.length && isSettled) return [];
+
+    for (const metric of shared) choices.add(metric.name);
+  }
+  choices.delete(name);
+  return [...choices];
+}
+
+/** What tasks can be ranked by. */
+export interface Ranking {
+  /** The metrics that the user can choose from, most important first. */
+  names: string[];
+  /** The metric to rank by, or "" if there is none, or if the user has to choose one of choices. */
+  name: string;
+  /** The runs, such as folds, that each have the most important metric. */
+  choices: string[];
+}
+
+/** Chooses the metric to rank by: the wanted one if possible, or else the most important one, unless it's ambiguous. */
+export function rankingOf(reports: Report[], wanted: string): Ranking {
+  const sharedNames = new Map<string, string>();
+  for (const { name, shared_name } of reports.flatMap(({ metrics = [] }) => metrics)) {
+    if (shared_name && shared_name !== name) sharedNames.set(name, shared_name);
+  }
+
+  const ambiguous = new Set([...new Set(sharedNames.values())].filter((name) => choicesOf(reports, name).length));
+  const onlyNumbers = true;
+  const names = namesOf(reports, onlyNumbers).filter((name) => !ambiguous.has(name));
+  if (names.includes(wanted)) return { names, name: wanted, choices: [] };
+
+  // Skip counters such as the step, which say nothing about quality.
+  const candidates = names.filter((name) => !isProgress(name));
+  const best = candidates.filter((name) => importanceOf(name) === importanceOf(candidates[0]));
+
+  // A prefix can make one of several metrics the obvious choice, as with validation/loss and train/loss.
+  const rivalsOf = (name: string) => best.filter((other) => sharedNames.get(other) === sharedNames.get(name));
+  const obvious = best.find((name) => !sharedNames.has(name) || rivalsOf(name).length === 1);
+  if (obvious || !best.length) return { names, name: obvious ?? "", choices: [] };
+  return { names, name: "", choices: rivalsOf(best[0]) };
+}
+
 /** Returns how long a task's latest run has lasted, in ms, or undefined if it hasn't started. */
 function durationOf(task: Instance, now: number): number | undefined {
   const { started_at, ended_at } = task.latest_run ?? {};
@@ -88,7 +146,10 @@ export function runsOf(
     // A pending task's report is from its previous attempt, which the next one continues.
     const report = reportOf.get(task.id);
     const metrics = new Map(report?.metrics?.map((metric) => [metric.name, metric]));
-    const { value, curve } = metrics.get(goal.name) ?? {};
+
+    // A task that hasn't reported the mean of its folds yet has nothing to be ranked by.
+    const metric = metrics.get(goal.name);
+    const { value, curve } = metric && metric.shared_name !== goal.name ? metric : ({} as Partial<Metric>);
 
     return {
       id: task.id,

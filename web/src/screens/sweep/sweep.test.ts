@@ -5,7 +5,7 @@ import { commandOf, joinValues, lineOf, splitValues } from "../job/command";
 import { byImportance, formatNumber, isLowerBetter, isProgress, type Report, withoutSilentRanks } from "../job/metrics";
 import { scaleOf, sweepScaleOf } from "../job/scale";
 import { layoutOf } from "./layout";
-import { bestOf, forecastOf, runsOf, titleOfBest, type SweepRun } from "./runs";
+import { bestOf, forecastOf, rankingOf, runsOf, titleOfBest, type SweepRun } from "./runs";
 
 const hour = 3_600_000;
 
@@ -121,4 +121,24 @@ test("a comparison has no rows for the ranks of a gang that log nothing", () => 
   const namesIn = (...reports: Partial<Report>[]) => withoutSilentRanks(reports as Report[]).map(({ name }) => name);
   assert.deepEqual(namesIn({ name: "ddp-0" }, { name: "ddp-1", metrics: [{ name: "loss", value: 1 }] }), ["ddp-1"]);
   assert.deepEqual(namesIn({ name: "ddp-0" }, { name: "ddp-1" }), ["ddp-0"]);
+});
+
+test("a sweep isn't ranked by one of its folds unless the user chooses it", () => {
+  const report = (...metrics: [name: string, shared_name?: string][]) =>
+    ({ metrics: metrics.map(([name, shared_name]) => ({ name, shared_name, value: 1 })) }) as Report;
+  const choices = ["run1/val_loss", "run2/val_loss"];
+  const folds = report(["run1/val_loss", "val_loss"], ["run2/val_loss", "val_loss"], ["lr"]);
+  const firstFold = report(["val_loss"]);
+
+  assert.deepEqual(rankingOf([firstFold, folds], "val_loss"), { names: [...choices, "lr"], name: "", choices });
+  assert.equal(rankingOf([folds], "run2/val_loss").name, "run2/val_loss");
+
+  const oneFile = report(["val_loss", "val_loss"], ["run1/val_loss", "val_loss"], ["run2/val_loss", "val_loss"]);
+  assert.deepEqual(rankingOf([oneFile], "").choices, choices);
+
+  const withMean = report(["run1/val_loss", "val_loss"], ["run2/val_loss", "val_loss"], ["val_loss"]);
+  assert.equal(rankingOf([folds, withMean], "").name, "val_loss");
+
+  const keras = report(["train/loss", "loss"], ["validation/loss", "loss"]);
+  assert.equal(rankingOf([keras], "").name, "validation/loss");
 });

@@ -1,0 +1,37 @@
+package simrack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"berth/runtime"
+	"berth/test/support/tier"
+)
+
+// crossValidates has the program "folds", which logs each of its slash-separated losses as Lightning would log a fold.
+var crossValidates = map[string]Program{"folds": func(_ context.Context, spec runtime.Spec) int {
+	dir := HostPath(spec, runtime.ResultsPath)
+	var err error
+	for fold, loss := range strings.Split(spec.Args[1], "/") {
+		err = errors.Join(err, writeResult(dir, fmt.Sprintf("version_%d/metrics.csv=step,loss\n1,9\n2,%s\n", fold, loss)))
+	}
+	if err != nil {
+		return 1
+	}
+	return 0
+}}
+
+func TestSweepIsNotRankedByItsLastFold(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: crossValidates}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "true")
+
+		// The last task has only finished one fold, so its metric has the plain name.
+		anna.do("run grid --sweep losses=1.26/0.1,0.2/0.22,0.5 --image " + Image + " -- folds {losses}")
+		anna.want("job metrics grid --sort loss", `exit code.*"loss" could mean several runs: run1/loss, run2/loss`)
+		anna.want("job metrics grid --sort run1/loss", "grid_1.*grid_0.*grid_2")
+	})
+}
