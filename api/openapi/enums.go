@@ -377,6 +377,7 @@ var enums = map[string][]string{
 		"tokens",
 	},
 	"berth/state.Topic": {
+		"provider_roles",
 		"sign_outs",
 		"notification_targets",
 		"meta",
