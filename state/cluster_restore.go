@@ -71,6 +71,8 @@ type RestoreSnapshot struct {
 	Restore string `cbor:"1,keyasint"` // matches LoadSnapshot.Restore
 	Parts   uint64 `cbor:"2,keyasint"` // how many parts were loaded
 	SHA256  []byte `cbor:"3,keyasint"` // checksum of the whole snapshot
+	// KeepsPortsClosed extends the rule that the narrower access wins to public ports and to a container's API access.
+	KeepsPortsClosed bool `cbor:"4,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *RestoreSnapshot) apply(t *entryTx) error {
@@ -116,6 +118,9 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 	t.replaced = present
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
+	if c.KeepsPortsClosed {
+		t.restorer.keepPortsClosed(present)
+	}
 
 	t.addEventOf("cluster.restored", t.cluster(), "", fmt.Sprintf(
 		"cluster restored by %s from a snapshot taken at %s (index %d)",

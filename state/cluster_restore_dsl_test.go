@@ -25,9 +25,10 @@ func partsOf(restore string, saved []byte, size int) (load []Command, commit *Re
 }
 
 // restoreSaved restores the snapshot of the verb save. size= is the size of a part in bytes,
-// and parts=N loads only the first N parts.
+// and parts=N loads only the first N parts. The flag ports-closed sets KeepsPortsClosed.
 func (w *world) restoreSaved(l *line, by Caller) string {
 	load, commit := partsOf("x1", w.saved, int(l.number("size", 1<<20)))
+	commit.KeepsPortsClosed = l.has("ports-closed")
 	for _, cmd := range load[:l.number("parts", int64(len(load)))] {
 		if res := w.apply(cmd, Caller{Role: model.RoleSystem}); res.Err != nil {
 			return res.Err.Error() + "\n"

@@ -58,6 +58,60 @@ func keepNarrowerAccess(inst, current *model.Instance) {
 	}
 }
 
+// keepPortsClosed takes from the restored instances the public ports and the API access that they no longer have in the
+// present state. An instance that has been deleted since keeps neither, as in mergeInstance.
+func (t restorer) keepPortsClosed(present View) {
+	if t.cluster().ID != present.Cluster().ID {
+		return // the snapshot is from another cluster, so there's nothing to compare
+	}
+
+	for _, old := range slices.Collect(instances.Scan(t, "id")) {
+		var current model.RunSpec
+		if job := present.Instance(old.JobID()); job != nil {
+			current = job.Spec
+		}
+
+		// Read the row again, because storing a task or a rank also updates its job.
+		merged := *instances.Get(t, "id", old.ID)
+		merged.Spec.API = model.LesserAPI(old.Spec.API, current.API)
+		merged.Spec.Ports = slices.Clone(old.Spec.Ports)
+		for i, p := range old.Spec.Ports {
+			merged.Spec.Ports[i].Publish = p.Publish && slices.Contains(current.PublicPorts(), p.Name)
+		}
+		if len(old.ChangedFields(&merged)) == 0 {
+			continue
+		}
+
+		// Without this, recreating the instance would bring the wider access back.
+		if old.Overrides != nil {
+			merged.Overrides = old.Overrides.With(narrowedOverrides(&old.Spec, &merged.Spec))
+		}
+		t.instances.put(&merged)
+
+		// An active run's ports are open already, or else the restore has found that the run is over.
+		if run := t.latestRun(&merged); run != nil && run.Phase == model.PhasePending && !merged.IsGang() {
+			closed := *run
+			closed.Spec.API = merged.Spec.API
+			closed.Spec.Ports = merged.Spec.Ports
+			t.runs.put(&closed)
+		}
+	}
+}
+
+// narrowedOverrides returns the overrides that record how merged has less access than old.
+func narrowedOverrides(old, merged *model.RunSpec) *model.Overrides {
+	o := &model.Overrides{PortAccess: map[string]string{}}
+	if merged.API != old.API {
+		o.Spec.API = cmp.Or(merged.API, model.APINone)
+	}
+	for _, name := range old.PublicPorts() {
+		if !slices.Contains(merged.PublicPorts(), name) {
+			o.PortAccess[name] = model.PortOwner
+		}
+	}
+	return o
+}
+
 // keepLongerLimits gives inst the longer of its own and current's time limits.
 func keepLongerLimits(inst, current *model.Instance) {
 	inst.Spec.MaxDuration = longerLimit(inst.Spec.MaxDuration, current.Spec.MaxDuration)

@@ -61,7 +61,7 @@ func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*m
 		return nil, abort(err)
 	}
 
-	cmd := &state.RestoreSnapshot{Restore: parts.id, Parts: parts.sent, SHA256: parts.sum.Sum(nil)}
+	cmd := &state.RestoreSnapshot{Restore: parts.id, Parts: parts.sent, SHA256: parts.sum.Sum(nil), KeepsPortsClosed: true}
 	if _, err := c.Propose(ctx, cmd, by); err != nil {
 		return nil, abort(err)
 	}
