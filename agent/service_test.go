@@ -39,7 +39,7 @@ func TestExec(t *testing.T) {
 		code, err := d.Exec(t.Context(), "run-1", process.ExecSpec{
 			Command: []string{"report", "now"}, Env: []process.EnvVar{{Name: "A", Value: "b"}}, Dir: "/srv", Terminal: true,
 		}, process.ExecStreams{Stdin: strings.NewReader("typed"), Stdout: &out, Resize: resize})
-		if err != nil || code != 7 || out.String() != "now [{A b false}] /srv true 80x24 typed" {
+		if err != nil || code != 7 || out.String() != "now [{A b false false }] /srv true 80x24 typed" {
 			t.Errorf("code %d, %v: %s", code, err, out.String())
 		}
 		d.stop(t)

@@ -10,6 +10,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/model/redact"
+	"berth/model/sealedenv"
 	"berth/state/memdb"
 )
 
@@ -45,6 +46,11 @@ func (v *View) privateValues(secrets iter.Seq[*model.NamedSecret], variables map
 	}
 	for name, value := range variables {
 		sealed[name] = append(sealed[name], value)
+	}
+
+	env, err := sealedenv.Open(v.Service.Cluster, env)
+	if err != nil {
+		return nil, err
 	}
 
 	values := redact.EnvSecrets(env)

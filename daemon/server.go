@@ -10,6 +10,7 @@ import (
 	"berth/cluster/notify/send"
 	"berth/cluster/recovery"
 	"berth/cluster/transfer"
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/packaging"
 	"berth/state"
@@ -61,6 +62,7 @@ func (d *Daemon) openServer() error {
 		History:  settings.History,
 		Now:      d.config.Now,
 		Boottime: d.config.Boottime,
+		Keys:     func() keyset.Source { return d.Server },
 		Notify:   func(ctx context.Context) { d.notifier.Run(ctx, d.Server) },
 		OnPanic:  func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -38,6 +39,15 @@ func (a *Array) ValuesOf(ref string) map[string]string {
 	l := a.Layout()
 	position, _ := l.Position(ref)
 	return l.Values(position)
+}
+
+// FillPlaceholders replaces the placeholders in an environment variable's value, as TaskSpec does. part is one of the
+// array's tasks, or a rank of one.
+func (a *Array) FillPlaceholders(value string, part *Instance) string {
+	if !strings.Contains(value, "{") {
+		return value // saves computing the layout
+	}
+	return replacePlaceholders(value, a.ValuesOf(cmp.Or(part.Group, part.ID)))
 }
 
 // Task returns the array's task at the given position, without a run. Use TaskSpec to fill in its placeholders.

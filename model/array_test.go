@@ -60,8 +60,8 @@ func TestTaskSpec(t *testing.T) {
 	if want := []string{"--seed=11", `{"lr":0.1}`, array.Spec.Command[2]}; !slices.Equal(spec.Command, want) {
 		t.Errorf("the command is %q, want %q", spec.Command, want)
 	}
-	const want = "[{OUT run-0.1 false} {BERTH_ARRAY_NAME s false} {BERTH_ARRAY_INDEX 1 false} {BERTH_ARRAY_SIZE 2 false} {BERTH_SWEEP_LR 0.1 false} " +
-		"{SLURM_ARRAY_TASK_ID 1 false} {SLURM_ARRAY_TASK_COUNT 2 false}]"
+	const want = "[{OUT run-0.1 false false } {BERTH_ARRAY_NAME s false false } {BERTH_ARRAY_INDEX 1 false false } {BERTH_ARRAY_SIZE 2 false false } {BERTH_SWEEP_LR 0.1 false false } " +
+		"{SLURM_ARRAY_TASK_ID 1 false false } {SLURM_ARRAY_TASK_COUNT 2 false false }]"
 	if got := fmt.Sprint(spec.Env); got != want {
 		t.Errorf("the environment is %s, want %s", got, want)
 	}

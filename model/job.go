@@ -47,7 +47,7 @@ func (i *Instance) JobStatus() string {
 }
 
 // AgainRequest submits a new job with the same image, code and settings as an existing one. Omitted fields are copied
-// from the existing job.
+// from the existing job, except for those that let other people in: the new job is private unless the request shares it.
 type AgainRequest struct {
 	Name      string          `json:"name,omitempty" doc:"name for the new job (default: the existing job's name plus the next free number)"`
 	Command   []string        `json:"command,omitempty" maxItems:"256"`
@@ -55,6 +55,11 @@ type AgainRequest struct {
 	JobArray  *ArraySpec      `json:"job_array,omitempty" doc:"array indexes and sweep parameters to use instead of the original job's"`
 	Budget    Optional[int64] `json:"budget_micro_usd,omitzero" doc:"max total cost of the job; null for no budget"`
 	DryRun    bool            `json:"dry_run,omitempty" doc:"don't create anything; return a plan showing what would run, where and at what price"`
+
+	ResultsAccess ResultsAccess     `json:"results_access,omitempty" enum:"owner,members" doc:"who can read the new job's results, metrics, sweep values and logs (default: owner)"`
+	WebAccess     WebAccess         `json:"web_access,omitempty" enum:"owner,members,public" doc:"who can open the new job's web apps (default: owner)"`
+	WebUsers      []string          `json:"web_users,omitempty" doc:"workspace members who can open the web apps, in addition to those allowed by web_access"`
+	PortAccess    map[string]string `json:"port_access,omitempty" doc:"access level for the job's ports, keyed by port name or number: owner (default) or public (no login required)"`
 }
 
 // JobSource says which program a job runs.

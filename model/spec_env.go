@@ -42,6 +42,9 @@ func validateEnvName(field, name string) error {
 	return nil
 }
 
+// maxSealedVariable is the length of the longest value once it's encrypted and in base64.
+const maxSealedVariable = (MaxArgumentSize + sealedSecretExcess) * 4 / 3
+
 // validateEnvTexts checks the length and characters of each variable's name and value.
 func validateEnvTexts(env []process.EnvVar) error {
 	for _, v := range env {
@@ -49,6 +52,9 @@ func validateEnvTexts(env []process.EnvVar) error {
 			return err
 		}
 		if err := validateText("env."+v.Name, v.Value, MaxArgumentSize); err != nil {
+			return err
+		}
+		if err := validateText("env."+v.Name, v.Sealed, maxSealedVariable); err != nil {
 			return err
 		}
 	}

@@ -197,6 +197,8 @@ var commandKinds = map[Type]commandKind{
 	1000: forAll(&WakeService{}),
 	1001: forAll(&SleepService{}),
 	1007: forSystem(&AnnounceOutage{}),
+
+	1140: forSystem(&SealVariables{}),
 }
 
 // newCommand returns an empty command of the given type, or nil if the type is unknown.

@@ -308,6 +308,13 @@ func sampleCommands() []Command {
 			Setup: model.SetupImage{Key: "k", Notice: "n"}, Failure: "m"},
 		&AnnounceOutage{ID: "i1", Reason: model.OutageQueued, Message: "m"},
 		&SleepService{ID: "i1"},
+		&SealVariables{
+			Instances: []SealedEnv{{ID: "i1", ModifyIndex: 7, Env: []process.EnvVar{{Name: "TOKEN", Sealed: "k_AA"}},
+				Overrides: []process.EnvVar{{Name: "TOKEN", Sealed: "k_AA"}}}},
+			Runs:      []SealedEnv{{ID: "r1", ModifyIndex: 7}},
+			Templates: []SealedEnv{{ID: "demo", ModifyIndex: 7}},
+		},
+		&RestoreSnapshot{Restore: "x", Parts: 2, SHA256: []byte{8}, KeepsPortsClosed: true},
 	}
 }
 

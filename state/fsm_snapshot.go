@@ -90,6 +90,8 @@ func (v View) SealingKeys() []string {
 		}
 	}
 
+	v.addVariableKeys(ids)
+
 	for r := range registries.Scan(v.txn, "id") {
 		ids[r.Password.KeyID] = true
 	}

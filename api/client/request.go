@@ -168,6 +168,10 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		err = decodeProblem(res)
 		res.Body.Close()
 
+		if attempt < maxAttempts && rejectsSecretMarks(err) {
+			body = withoutSecretMarks(body)
+			continue
+		}
 		if !retryable || r.stream != nil || attempt == maxAttempts {
 			return nil, err
 		}

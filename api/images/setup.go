@@ -79,9 +79,13 @@ func describeSettings(v *api.View, job *model.Instance) []string {
 	spec := &job.Spec
 	parts := []string{"image " + spec.ImageDigest}
 	for _, variable := range spec.Env {
-		if !isGenerated(job, variable) {
-			parts = append(parts, fmt.Sprintf("%#v", variable))
+		if isGenerated(job, variable) {
+			continue
 		}
+
+		// The keys of stored images depend on this exact text. A sealed value is the same for as long as its plaintext is.
+		parts = append(parts, fmt.Sprintf("process.EnvVar{Name:%q, Value:%q, Expand:%t}%s",
+			variable.Name, variable.Value, variable.Expand, variable.Sealed))
 	}
 
 	for _, ref := range spec.Secrets {

@@ -6,6 +6,7 @@ import (
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -50,7 +51,15 @@ func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *insta
 		return nil, model.Errorf(model.CodeNotFound,
 			"%s has no overrides: it's a job, or it was transferred", inst.Name)
 	}
-	return inst.Overrides, nil
+
+	// A masked variable comes with its sealed text, which the owner can put in the request for the new instance.
+	sealed := sealedenv.Seal(v.Service.Cluster, sealedenv.OwnerOf(inst), inst.Overrides.Spec.Env)
+	shown := *inst.Overrides
+	shown.Spec.Env = sealedenv.Masked(sealed)
+	for i := range sealed {
+		shown.Spec.Env[i].Sealed = sealed[i].Sealed
+	}
+	return &shown, nil
 }
 
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {

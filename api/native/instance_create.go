@@ -9,6 +9,7 @@ import (
 	"berth/api/images"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -87,14 +88,31 @@ func createCommand(
 		return nil, err
 	}
 
-	tmpl = tmpl.ForKind(req.Kind)
+	tmpl = withSecretCredentials(tmpl).ForKind(req.Kind)
 	if len(ValidSSHKeys(v, w.ID)) > 0 {
 		tmpl = tmpl.WithStoredKeys()
+	}
+
+	req.Env, err = v.OpenRequestEnv(w.ID, req.Env)
+	if err != nil {
+		return nil, err
 	}
 
 	spec, publicVariables, secrets, err := req.Render(tmpl, rand.Text)
 	if err != nil {
 		return nil, err
+	}
+
+	owner := sealedenv.Owner{Workspace: w.ID, User: v.Caller.User}
+	spec.Env = v.SealEnv(owner, spec.Env)
+
+	overrides := chooseOverrides(tmpl, req)
+	if overrides != nil {
+		env, err := v.OpenRequestEnv(w.ID, overrides.Spec.Env)
+		if err != nil {
+			return nil, err
+		}
+		overrides.Spec.Env = v.SealEnv(owner, env)
 	}
 
 	if err := w.CheckTimeLimits(&req.Spec, chooseResources(v, tmpl, req).GPUCount); err != nil {
@@ -166,7 +184,7 @@ func createCommand(
 		WebUsers:           req.WebUsers,
 		Start:              req.Start == nil || *req.Start,
 		After:              req.After,
-		Overrides:          chooseOverrides(tmpl, req),
+		Overrides:          overrides,
 	}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"berth/api/images"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -88,8 +89,14 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 	if template == nil { // the template has been deleted
 		template = &model.Template{}
 	}
+	template, err = openTemplate(v, template)
+	if err != nil {
+		return nil, err
+	}
+
 	var newSecrets map[string]model.Secret
 	cmd.Variables, cmd.Env, newSecrets = template.RenderForNewOwner(inst, oldSecrets, rand.Text)
+	cmd.Env = v.SealEnv(sealedenv.Owner{Workspace: inst.Workspace, User: to}, cmd.Env)
 
 	for name, secret := range newSecrets {
 		cmd.Secrets[name], err = v.Service.Cluster.Seal(secret)

@@ -8,6 +8,8 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/process"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -37,10 +39,25 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 }
 
 func updateCommand(v *api.View, inst *model.Instance, req *model.UpdateInstanceRequest) (*state.UpdateInstance, error) {
+	// A client that sends back the mask of one of the instance's variables leaves that variable as it is.
+	masked := sealedenv.Masked(inst.Spec.Env)
+	changed := slices.DeleteFunc(slices.Clone(req.Env), func(sent process.EnvVar) bool {
+		return sent.Value == sealedenv.Mask && slices.ContainsFunc(masked, func(shown process.EnvVar) bool {
+			return shown.Name == sent.Name && shown.Secret
+		})
+	})
+
+	env, err := v.OpenRequestEnv(inst.Workspace, changed)
+	if err != nil {
+		return nil, err
+	}
+	req.Env = env
+
 	spec, err := inst.EscapeChange(req.Spec)
 	if err != nil {
 		return nil, err
 	}
+	spec.Env = v.SealEnv(sealedenv.OwnerOf(inst), spec.Env)
 
 	ports, err := inst.PortsWithAccess(req.PortAccess)
 	if err != nil {

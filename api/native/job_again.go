@@ -12,6 +12,7 @@ import (
 	"berth/api/images"
 	"berth/cluster/transfer"
 	"berth/model"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -48,8 +49,13 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, model.InvalidField("job_array", "%s is a task in an array; specify the array instead", job.Name)
 	}
 
-	job = originalOf(v, job)
+	part := job
+	job = originalOf(v, part)
 	if err := checkRepeatable(ctx, v, job); err != nil {
+		return nil, err
+	}
+	job.Spec.Env, err = sealedenv.OpenForTask(v.Service.Cluster, job.Spec.Env, v.Instance(part.Array), part)
+	if err != nil {
 		return nil, err
 	}
 	in.Body.JobArray, err = in.Body.JobArray.WithoutRanges()
@@ -59,6 +65,10 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 
 	cmd := againCommand(job, &in.Body)
 	dropUninheritedSettings(v, job, cmd)
+	if err := applyRequestedAccess(job, cmd, &in.Body); err != nil {
+		return nil, err
+	}
+	cmd.Spec.Env = v.SealEnv(sealedenv.Owner{Workspace: job.Workspace, User: v.Caller.User}, cmd.Spec.Env)
 
 	// If the changes make the default idle timeout apply, for example by adding GPUs, the copy gets it.
 	wasExempt := !job.Spec.GetsDefaultIdleTimeout(job.Kind, job.Resources.GPUCount)
@@ -128,7 +138,8 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	}
 
 	sshKeys, _ := job.Spec.SplitSSHKeys()
-	usesCredentials := len(job.Secrets) > 0 || len(job.Spec.Secrets) > 0 || len(sshKeys) > 0
+	usesCredentials := len(job.Secrets) > 0 || len(job.Spec.Secrets) > 0 || len(sshKeys) > 0 ||
+		sealedenv.HasSecrets(job.Spec.Env)
 	if job.Owner != v.Caller.User && usesCredentials {
 		return model.Errorf(model.CodeDenied,
 			"only %s can resubmit %s because it uses their secrets or SSH keys", job.Owner, job.Name)
@@ -208,8 +219,14 @@ func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.C
 		cmd.Spec.API = ""
 	}
 
-	// Only the caller can share the files that the copy writes.
-	cmd.SharesCollected = sameOwner && original.SharesCollected
+	// The copy is private. Whoever shared the original chose to show that job, and making it private again wouldn't
+	// reach its copies. The workspace's default doesn't apply either, because the original may have opted out of it.
+	cmd.ResultsAccess = model.ResultsOwner
+	cmd.Spec.WebAccess = model.WebOwner
+	cmd.Spec.Ports = slices.Clone(original.Spec.Ports)
+	for i := range cmd.Spec.Ports {
+		cmd.Spec.Ports[i].Publish = false
+	}
 
 	// Whoever submitted the original chose its cache and repository. If that was another user or another container,
 	// drop both, because their choice must not decide which of the caller's caches the copy uses.
@@ -228,6 +245,20 @@ func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.C
 	if v.RoleOf(v.Caller.StateCaller(), original.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
 	}
+}
+
+// applyRequestedAccess shares the copy of a job, which is private so far, as far as the request asks for that.
+func applyRequestedAccess(original *model.Instance, cmd *state.CreateInstance, req *model.AgainRequest) error {
+	ports, err := original.PortsWithAccess(req.PortAccess)
+	if err != nil {
+		return err
+	}
+
+	model.Overlay(&cmd.Spec, &model.Spec{WebAccess: req.WebAccess, Ports: ports})
+	model.Overlay(&cmd.Policies, &model.PolicyRequest{ResultsAccess: req.ResultsAccess})
+	cmd.WebUsers = req.WebUsers
+	cmd.SharesCollected = req.ResultsAccess == model.ResultsMembers
+	return nil
 }
 
 // nextJobName returns a name for the copy of a job: the first one of NAME-2, NAME-3 and so on that's free. A gang tries

@@ -8,6 +8,7 @@ import (
 	"berth/api"
 	"berth/api/images"
 	"berth/model"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -67,6 +68,7 @@ func planInstance(
 		Owner:         v.Caller.User,
 		ClusterID:     v.Cluster().ID,
 		Template:      cmd.Template,
+		Secrets:       cmd.Secrets,
 		Resources:     cmd.Resources,
 		Kind:          cmd.Kind,
 		Spec:          cmd.Spec,
@@ -103,6 +105,7 @@ func planInstance(
 	run.Size = inst.Size
 	placement := planPlacement(v, run, w, max(1, inst.Size))
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: placement}
+	inst.Plan.Spec.Env = sealedenv.Masked(inst.Spec.Env)
 
 	if inst.IsSetup() {
 		inst.Plan.SetupKey = cmd.Setup.ScopedKey()
@@ -118,9 +121,56 @@ func planInstance(
 	inst.Plan.Placement.Denied = cmp.Or(waitMessage, inst.Plan.Placement.Denied)
 
 	if old := v.Instance(replaced); old != nil && v.CheckOwner(old) == nil {
-		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
+		inst.Plan.Changes, err = changesBetween(v, *old.WithTimeLimits(w), *inst)
+		if err != nil {
+			return nil, err
+		}
 	}
 	return inst, nil
+}
+
+// changesBetween returns the settings that differ between an instance and its replacement. It compares the plaintext of
+// their variables, because the same value may be sealed in only one of them. A change names a variable, not its value.
+func changesBetween(v *api.View, old, next model.Instance) ([]model.Change, error) {
+	// Only for the owner, or an admin could test guesses at a value without leaving a trace.
+	if old.Owner != v.Caller.User {
+		return old.ChangesTo(&next), nil
+	}
+
+	for _, spec := range []*model.RunSpec{&old.Spec, &next.Spec} {
+		env, err := sealedenv.Open(v.Service.Cluster, spec.Env)
+		if err != nil {
+			return nil, err
+		}
+		spec.Env = sealedenv.WithoutMarks(env)
+	}
+	changes := old.ChangesTo(&next)
+
+	// Compare the template's secret variables too, but only values that can't have come from the template itself.
+	template := v.Template(next.Template.Name)
+	if template == nil {
+		return changes, nil
+	}
+	for _, variable := range template.Variables {
+		sealedBefore, wasSecret := old.Secrets[variable.Name]
+		sealedAfter, isSecret := next.Secrets[variable.Name]
+		if !wasSecret || !isSecret || variable.Generate || variable.Default != "" {
+			continue
+		}
+
+		before, err := v.Service.Cluster.Open(sealedBefore)
+		if err != nil {
+			return nil, err
+		}
+		after, err := v.Service.Cluster.Open(sealedAfter)
+		if err != nil {
+			return nil, err
+		}
+		if after.Reveal() != "" && after.Reveal() != before.Reveal() {
+			changes = append(changes, model.Change{Flag: "var", Item: variable.Name})
+		}
+	}
+	return changes, nil
 }
 
 // tryCreation returns the error that applying cmd to the cluster state would return, if any, without applying it.

@@ -8,6 +8,7 @@ import (
 
 	"berth/api"
 	"berth/model"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -161,6 +162,7 @@ func listInstanceRuns(
 func presentRun(v *api.View, run *model.Run) *model.Run {
 	shown := *v.WithMeter(run, v.Now())
 	shown.Borrowed = state.IsBorrowed(v.View, run)
+	shown.Spec.Env = sealedenv.Masked(run.Spec.Env)
 
 	inst := v.Instance(run.Instance)
 	canSeeCommand := v.CheckOwner(run) == nil || (inst != nil && v.CheckOwner(inst) == nil)

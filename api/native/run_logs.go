@@ -15,6 +15,7 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/redact"
+	"berth/model/sealedenv"
 	"berth/model/stream"
 	"berth/state"
 )
@@ -118,8 +119,11 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		}
 	}
 
-	env := slices.Concat(inst.Spec.Env, run.Spec.Env)
-	for name, values := range redact.EnvSecrets(env) {
+	env, err := sealedenv.Open(v.Service.Cluster, slices.Concat(inst.Spec.Env, run.Spec.Env))
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range redact.HiddenValues(env) {
 		for i, value := range values {
 			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
 		}

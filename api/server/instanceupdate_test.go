@@ -313,7 +313,7 @@ func TestTransferInstance(t *testing.T) {
 		t.Errorf("the receiver has %+v", stored)
 	}
 	if all := fmt.Sprintf("%+v", stored); strings.Contains(all, "canary") ||
-		fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token} false} {BERTH_SSH_KEY  false} {DATA cats false}]" {
+		fmt.Sprint(stored.Spec.Env) != "[{TOKEN ${token} false false } {BERTH_SSH_KEY  false false } {DATA cats false false }]" {
 		t.Errorf("the receiver has %s", all)
 	}
 	for _, path := range []string{"instances/nb/access", "runs", "runs/" + old.Run, "events"} {
@@ -354,7 +354,7 @@ func TestTransferWithAChangedTemplate(t *testing.T) {
 	template.Env = append(template.Env, process.EnvVar{Name: "PASSWORD", Value: "${password}"}, process.EnvVar{Name: "LOGIN", Value: "${login}"})
 	r.putTemplate(template)
 	given := decode[model.Instance](t, r.request("POST", "instances/nb/transfer", `{"to":"eve"}`), 200)
-	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY  false} {PASSWORD ${password} false} {LOGIN on false}]" {
+	if env := fmt.Sprint(r.View().Instance(given.ID).Spec.Env); env != "[{BERTH_SSH_KEY  false false } {PASSWORD ${password} false false } {LOGIN on false false }]" {
 		t.Errorf("the receiver has %s", env)
 	}
 	if password := decode[model.InstanceEndpoints](t, r.requestAs(eve, "GET", "instances/nb/access", ""), 200).Secrets["password"]; len(password) < 20 {

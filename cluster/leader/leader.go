@@ -18,6 +18,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 
+	"berth/internal/keyset"
 	"berth/model"
 	"berth/scheduler"
 	"berth/state"
@@ -33,7 +34,7 @@ type Cluster interface {
 	ProposeAsync(ctx context.Context, cmd state.Command, by state.Caller) (applied func() error, err error)
 }
 
-// Config configures a Leader. All fields are required except Templates, Notify and OnPanic.
+// Config configures a Leader. All fields are required except Templates, Keys, Notify and OnPanic.
 type Config struct {
 	Log *slog.Logger
 	// NewCluster is the first log entry of a new cluster. Any IDs left empty are generated.
@@ -43,6 +44,8 @@ type Config struct {
 	History   HistoryConfig
 	Now       func() time.Time     // reads the wall clock
 	Boottime  func() time.Duration // reads this server's CLOCK_BOOTTIME
+	// Keys returns the cluster's keys. If it's nil, variables that were stored in plaintext stay that way.
+	Keys func() keyset.Source
 	// Notify delivers notifications until its context is done. If it's nil, none are delivered.
 	Notify func(context.Context)
 	// OnPanic is told about panics in the leader's loops, which call into the state and the scheduler.
@@ -142,6 +145,9 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, termNumber uint6
 	start("timer processing", ticks.Run)
 	start("run eviction", evictions.Run)
 	start("history pruning", func(ctx context.Context) error { return l.history.Run(ctx, t) })
+	if l.Keys != nil {
+		start("variable sealing", func(ctx context.Context) error { return sealOldVariables(ctx, t, l.Keys()) })
+	}
 	if l.Notify != nil {
 		loops.Go(func() error {
 			l.Notify(ctx)

@@ -6,6 +6,8 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/redact"
+	"berth/model/sealedenv"
 	"berth/state"
 )
 
@@ -188,14 +190,28 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 }
 
 // openSecrets decrypts the instance's secrets and adds them to the assignment: the run's API token, the template's
-// secret variables, and any named secrets that the run uses.
+// secret variables, the sealed environment variables, and any named secrets that the run uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, run *model.Run, view state.View) error {
 	needsToken := a.Spec.API != ""
-	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && !needsToken {
+	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && !needsToken && !sealedenv.HasSecrets(a.Spec.Env) {
 		return nil
 	}
 
+	env, err := sealedenv.OpenForTask(s.cluster, a.Spec.Env, view.Instance(inst.Array), inst)
+	if err != nil {
+		return err
+	}
+	a.Spec.Env = env
+
+	// The node removes everything in Secrets from the errors that it reports and logs. The spaces in these keys keep them
+	// from colliding with a template's variables.
 	a.Secrets = map[string]model.Secret{}
+	for name, values := range redact.HiddenValues(env) {
+		for i, value := range values {
+			a.Secrets[fmt.Sprintf("env %s %d", name, i)] = model.NewSecret(value)
+		}
+	}
+
 	if needsToken {
 		a.Secrets[model.RunTokenKey] = model.RunToken(s.cluster, a.Run)
 	}

@@ -57,6 +57,17 @@ type EnvVar struct {
 	Name   string `json:"name" cbor:"1,keyasint"`
 	Value  string `json:"value" cbor:"2,keyasint"`
 	Expand bool   `json:"expand,omitempty" cbor:"990,keyasint,omitempty" doc:"replace $NAME in the value with the container's or image's variable"`
+
+	// Secret isn't stored. A stored variable is secret if it has Sealed. See package sealedenv.
+	Secret bool `json:"secret,omitempty" cbor:"-" doc:"store the value encrypted, and show it as [redacted]; implied if the name or value looks like a credential"`
+	// Sealed is the encrypted value, as "KEYID_BASE64". In the state, Value is then empty.
+	Sealed string `json:"sealed,omitempty" cbor:"991,keyasint,omitempty" since:"2" doc:"in an instance's overrides, the encrypted value; the owner can send it in place of the value"`
+}
+
+// SealingKey returns the ID of the key that Sealed is encrypted with.
+func (v EnvVar) SealingKey() string {
+	id, _, _ := strings.Cut(v.Sealed, "_")
+	return id
 }
 
 // NeedsExpansion reports whether the value refers to other variables. A search path that extends itself, such as

@@ -26,3 +26,16 @@ func TestEnvSecrets(t *testing.T) {
 		}
 	}
 }
+
+// A value from an env file is always hidden in logs, but files are searched for it only if it could be a credential.
+func TestMarkedValues(t *testing.T) {
+	for value, searched := range map[string]bool{
+		"x7Gq9ZkP2m": true, "s3cr3t-pw": true, "0123456789abcdef0123": true,
+		"en_US.UTF-8": false, "meta-llama/Llama-3-8B": false, "/shares/imagenet": false, "https://pypi.org/simple": false,
+	} {
+		env := []process.EnvVar{{Name: "A", Value: value, Secret: true}}
+		if got := len(EnvSecrets(env)) > 0; got != searched || len(HiddenValues(env)) == 0 {
+			t.Errorf("%s: searched for: %t, hidden: %q", value, got, HiddenValues(env))
+		}
+	}
+}

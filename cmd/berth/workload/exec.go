@@ -14,6 +14,7 @@ import (
 	"berth/internal/prompt"
 	"berth/model"
 	"berth/model/process"
+	"berth/model/sealedenv"
 )
 
 type execFlags struct {
@@ -105,7 +106,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 
 	spec := process.ExecSpec{
 		Command:  programArguments(command),
-		Env:      env,
+		Env:      sealedenv.WithoutMarks(env), // these variables aren't stored
 		Dir:      e.dir,
 		User:     e.user,
 		Terminal: e.allocateTTY,

@@ -46,6 +46,7 @@ func (e *envFlags) addFlags(c *cobra.Command) {
 }
 
 // read returns the variables set by all the flags. Later flags override earlier ones, and --env overrides --env-file.
+// Values that the user hasn't typed are marked as secret, because any of them may be a credential.
 func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 	for _, name := range e.files {
 		file, err := e.readFile(a, name)
@@ -57,6 +58,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			if err := model.ValidateEnvName(v.Place, v.Name); err != nil {
 				return nil, err
 			}
+			v.Secret = true
 			env = append(env, v.EnvVar)
 			e.fromFiles = append(e.fromFiles, v.Name)
 		}
@@ -87,7 +89,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		}
 
 		expand := hasReferences(text, e.isFromBerthFile())
-		env = append(env, process.EnvVar{Name: name, Value: value, Expand: expand})
+		env = append(env, process.EnvVar{Name: name, Value: value, Expand: expand, Secret: !hasValue})
 	}
 	return env, nil
 }

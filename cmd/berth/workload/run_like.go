@@ -24,7 +24,7 @@ func (r *runFlags) runLike(
 	}
 
 	// Reject flags for settings that are always copied from the original job.
-	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
+	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget", "access"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
 	}
@@ -37,11 +37,17 @@ func (r *runFlags) runLike(
 	})
 	if len(rejected) > 0 {
 		return cli.Usagef("can't combine --like with %s", strings.Join(rejected, " or ")).
-			Advise("With --like, you can only change the command, resources and array or sweep settings")
+			Advise("With --like, you can only change the command, resources, access and array or sweep settings")
 	}
 
 	original, err := findJob(ctx, cl, r.like)
 	if err != nil {
+		return err
+	}
+
+	// The new job is private, except as far as --access shares it.
+	var access model.UpdateInstanceRequest
+	if err := r.access.applyToChange(&access); err != nil {
 		return err
 	}
 
@@ -52,6 +58,13 @@ func (r *runFlags) runLike(
 		Resources: r.request.Resources,
 		Budget:    r.array.budget,
 		DryRun:    r.dryRun,
+
+		ResultsAccess: access.ResultsAccess,
+		WebAccess:     access.WebAccess,
+		PortAccess:    access.PortAccess,
+	}
+	if access.WebUsers != nil {
+		request.WebUsers = *access.WebUsers
 	}
 
 	// Apply the array and sweep flags on top of the original job's array settings.

@@ -226,11 +226,13 @@ func (n *createFlags) setupRequest(
 	r.Secrets = topLevel.request.Secrets
 	r.Shares = topLevel.request.Shares
 
+	// A setup is a job of its own, and would stay shared after the job that needs it was made private.
+	r.ResultsAccess = cli.WhoOwner
+
 	// The rest follows the instance that needs the image.
 	r.Template = n.request.Template // decides the data directory
 	r.Template.Variables = maps.Clone(r.Template.Variables)
 	r.Project = n.request.Project
-	r.ResultsAccess = n.request.ResultsAccess
 	r.Resources.NodeSelector = n.request.Resources.NodeSelector
 	r.Resources.GPUCount = cmp.Or(r.Resources.GPUCount, new(0))
 	if *r.Resources.GPUCount > 0 {

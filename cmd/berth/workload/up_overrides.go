@@ -198,7 +198,7 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 	u.typed = *r
 	u.typed.Name = typedName
 	u.hasKeptSecrets = slices.ContainsFunc(u.kept.Spec.Env, func(v process.EnvVar) bool {
-		return redact.IsSecretVariable(v.Name + "=" + v.Value)
+		return v.Secret || redact.IsSecretVariable(v.Name+"="+v.Value)
 	})
 }
 

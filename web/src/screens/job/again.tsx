@@ -185,7 +185,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: FormProps) {
         {renderOutcome()}
         <small>
           Uses the same {hasCode ? "code, image," : "image"} and settings with a fresh volume. Results
-          from {job.name} are kept.
+          from {job.name} are kept. The new job is private until you share it.
         </small>
       </div>
       <footer>
