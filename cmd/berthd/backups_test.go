@@ -52,7 +52,10 @@ func storeCopy(t *testing.T) (image []byte) {
 func runBackups(t *testing.T, line string, wantCode int, wantText string) {
 	t.Helper()
 	var out strings.Builder
-	code := run(t.Context(), strings.Fields("backups --key-file secret.key "+line), &out, &out)
+	if !strings.Contains(line, "--key-file") {
+		line = "--key-file secret.key " + line
+	}
+	code := run(t.Context(), strings.Fields("backups "+line), &out, &out)
 	if code != wantCode || !strings.Contains(strings.Join(strings.Fields(out.String()), " "), wantText) {
 		t.Errorf("%s: code %d, want %d and %q:\n%s", line, code, wantCode, wantText, &out)
 	}

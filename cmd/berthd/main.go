@@ -34,9 +34,7 @@ func main() {
 
 // run executes a command line and returns its exit code. Tests call it instead of main.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	cmd := command(stdout, stderr)
-	cmd.SetArgs(args)
-	if err := cmd.ExecuteContext(ctx); err != nil {
+	if err := execute(ctx, command(stdout, stderr), args); err != nil {
 		fmt.Fprintf(stderr, "berthd: %s\n", strings.Join(message.Of(err).Lines(), "\n"))
 		return 1
 	}
