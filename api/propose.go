@@ -23,6 +23,11 @@ func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, er
 // propose is like Propose, with an explicit idempotency key, which may be nil.
 func (v *View) propose(ctx context.Context, cmd state.Command, key *state.IdempotencyKey) (state.Result, error) {
 	req := RequestOf(ctx)
+	if req.IsCheck() {
+		*req.collected = append(*req.collected, cmd)
+		return state.Result{}, errCollected
+	}
+
 	by := v.NewRequestCaller()
 	by.IdempotencyKey = key
 	by.Precondition = req.precondition

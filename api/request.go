@@ -27,6 +27,7 @@ type Request struct {
 
 	precondition *state.Precondition // set only for conditional requests
 	idempotency  *idempotency        // computes the hashes; set only for requests with an Idempotency-Key
+	collected    *[]state.Command    // receives the request's command if it's only being checked (see check.go)
 }
 
 type requestKey struct{}

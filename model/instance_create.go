@@ -27,7 +27,7 @@ type CreateInstanceRequest struct {
 	Kind          RunKind         `json:"kind,omitempty" enum:"interactive,job" doc:"instance kind (default: the template's). Choosing a different kind ignores the template's policies, probe and idle timeout"`
 	Start         *bool           `json:"start,omitempty" doc:"whether to start the instance (default: true)"`
 	DryRun        bool            `json:"dry_run,omitempty" doc:"don't create anything; return the error the request would get, or a plan showing what would run, where and at what price"`
-	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of the instance that this one would replace; the plan lists the differences, and limits aren't checked"`
+	Replaces      string          `json:"replaces,omitempty" doc:"with dry_run, ID of the instance that this one would replace; the plan lists the differences, and limits are checked as if that instance had stopped"`
 	SkipsRegistry bool            `json:"skip_registry,omitempty" doc:"with dry_run, skip the image lookup; useful for forms that validate on every change"`
 	LocalFolder   LocalFolder     `json:"local_folder,omitzero" doc:"directory on the caller's machine to link to the instance; set by berth up"`
 	Overrides     *Overrides      `json:"overrides,omitempty" doc:"the settings of this request that berth up --recreate should keep (default: all); ignored for jobs"`

@@ -85,7 +85,13 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 
 	// The Change literals above were added without comparing their values, so drop the ones that are unchanged. A list
 	// item's Change has no values to compare, but is always a real difference.
-	return slices.DeleteFunc(diffs, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
+	diffs = slices.DeleteFunc(diffs, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
+
+	// A command can be long, so its change has no values.
+	if !slices.Equal(i.Spec.Command, next.Spec.Command) || i.Spec.CommandDir != next.Spec.CommandDir {
+		diffs = append(diffs, Change{Flag: "command"})
+	}
+	return diffs
 }
 
 // templateVariableChangesTo returns the template variables to which next gives a different value. It skips a variable

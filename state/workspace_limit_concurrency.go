@@ -215,6 +215,11 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held) == nil
 }
 
+// CheckReplacement returns the concurrency limit that would deny run even after replaced has finished, or nil.
+func (v View) CheckReplacement(run, replaced *model.Run) *model.Error {
+	return v.checkLimitsWithout(run, replaced)
+}
+
 // checkLimitsWithout checks the concurrency limits for run, as if replaced had already finished. The two can be the
 // same run.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {

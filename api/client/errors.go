@@ -131,21 +131,22 @@ func userName() string {
 // maxProblemBytes limits how much of an error response is read.
 const maxProblemBytes = 1 << 20
 
+// problemDetails is an error as the daemon sends it.
+type problemDetails struct {
+	message.Text
+	Code      model.Code        `json:"code"`
+	Detail    string            `json:"detail"`
+	Fields    map[string]string `json:"fields"`
+	RequestID string            `json:"request_id"`
+	Unknown   *struct {
+		Version string   `json:"version"`
+		Fields  []string `json:"fields"`
+		Values  []string `json:"values"`
+	} `json:"unknown"`
+}
+
 // decodeProblem converts the problem details (RFC 9457) in a failed response to an error.
 func decodeProblem(res *http.Response) error {
-	var problem struct {
-		message.Text
-		Code      model.Code        `json:"code"`
-		Detail    string            `json:"detail"`
-		Fields    map[string]string `json:"fields"`
-		RequestID string            `json:"request_id"`
-		Unknown   *struct {
-			Version string   `json:"version"`
-			Fields  []string `json:"fields"`
-			Values  []string `json:"values"`
-		} `json:"unknown"`
-	}
-
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxProblemBytes))
 	if err != nil {
 		return foreignResponseError(res)
@@ -155,10 +156,15 @@ func decodeProblem(res *http.Response) error {
 	if mediaType != "application/problem+json" {
 		return foreignResponseError(res)
 	}
+
+	var problem problemDetails
 	if err := json.Unmarshal(body, &problem); err != nil || problem.Code == "" {
 		return foreignResponseError(res)
 	}
+	return problem.asError()
+}
 
+func (problem problemDetails) asError() error {
 	if problem.Code == model.CodeInternal && problem.RequestID != "" {
 		problem.Detail += " (request ID " + problem.RequestID + ")"
 	}

@@ -139,6 +139,10 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		return nil, fmt.Errorf("encode request body for %s %s: %w", r.method, r.path, err)
 	}
 
+	if recordChange(ctx, r, body) {
+		return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
+	}
+
 	if r.stream != nil {
 		r.stream, err = awaitData(ctx, r.stream)
 		if err != nil {

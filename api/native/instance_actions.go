@@ -169,6 +169,11 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 		if err != nil {
 			return nil, err
 		}
+		if in.FreshRoot {
+			if err := checkFreshRoot(inst, digest); err != nil {
+				return nil, err
+			}
+		}
 		return &state.StartInstance{
 			ID:          inst.ID,
 			ImageDigest: digest,

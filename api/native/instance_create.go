@@ -24,6 +24,9 @@ func registerInstanceCreate(r *api.Router) {
 }
 
 func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (*model.Instance, error) {
+	if err := checkUnusedOptions(v, &in.Body); err != nil {
+		return nil, err
+	}
 	return CreateInstance(ctx, v, in.WorkspaceHeader, &in.Body)
 }
 
@@ -55,7 +58,14 @@ func CreateInstance(
 	images.PlanSetup(v, cmd, req.Incremental)
 
 	if req.DryRun {
-		return planInstance(ctx, v, cmd, req.Replaces)
+		planned, err := planInstance(ctx, v, cmd, req.Replaces)
+		if err != nil {
+			return nil, err
+		}
+		if err := addSecretChanges(v, planned.Plan, cmd, req); err != nil {
+			return nil, err
+		}
+		return planned, nil
 	}
 	return proposeInstance(ctx, v, cmd)
 }

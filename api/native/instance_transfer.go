@@ -37,6 +37,10 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 			return nil, err
 		}
 
+		if api.RequestOf(ctx).IsCheck() {
+			return cmd, nil // a check doesn't scan files or copy the image
+		}
+
 		// Scanning for secrets can take minutes, so first find out whether the state would reject the command.
 		trial := *cmd
 		trial.NewID = api.NewID() // the dry run needs an ID for the new owner's instance
@@ -128,6 +132,11 @@ func transferVolumeOwnership(
 		ID:          volume.ID,
 		To:          in.Body.To,
 		ImageDigest: lastKnownRun(v, volume).Spec.ImageDigest,
+	}
+
+	if api.RequestOf(ctx).IsCheck() { // a check doesn't scan files or copy the image
+		_, err := v.Propose(ctx, cmd)
+		return nil, err
 	}
 
 	// Scanning for secrets can take minutes, so first find out whether the state would reject the command.

@@ -33,6 +33,9 @@ func updateInstance(ctx context.Context, v *api.View, in *updateInstanceInput) (
 		if err := checkNoNull(api.RequestOf(ctx).Body); err != nil {
 			return nil, err
 		}
+		if err := checkUnusedChanges(inst, &in.Body); err != nil {
+			return nil, err
+		}
 		return updateCommand(v, inst, &in.Body)
 	}
 	return changeInstance(ctx, v, &in.InstanceTarget, update)

@@ -54,6 +54,9 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	if err := checkRepeatable(ctx, v, job); err != nil {
 		return nil, err
 	}
+	if err := checkGPUOptions(&in.Body.Resources, &job.Resources); err != nil {
+		return nil, err
+	}
 	job.Spec.Env, err = sealedenv.OpenForTask(v.Service.Cluster, job.Spec.Env, v.Instance(part.Array), part)
 	if err != nil {
 		return nil, err

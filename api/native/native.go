@@ -65,6 +65,7 @@ func Register(r *api.Router) {
 	registerLedger(r)
 	registerBackups(r)
 	registerSaveImage(r)
+	registerCheck(r)
 }
 
 // AsInvalidField turns an error about a missing or ambiguous object into a validation error for the field that names

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"berth/api"
 	"berth/api/images"
@@ -181,17 +183,53 @@ func tryCreation(v *api.View, cmd state.CreateInstance, replaced string) error {
 		cmd.Ranks[rank] = api.NewID()
 	}
 
-	// Don't try to start a replacement, because the old instance's run still counts against the limits.
-	if replaced != "" {
-		cmd.Start = false
-	}
-
 	var commands []state.Command
-	if v.Instance(replaced) != nil { // it may already have been deleted
+	var oldRun *model.Run
+	if old := v.Instance(replaced); old != nil { // it may already have been deleted
 		commands = append(commands, &state.DeleteInstance{ID: replaced})
+		oldRun = v.Run(old.Run)
 	}
 	commands = append(commands, &cmd)
+
+	err := v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
+	if model.CodeOf(err) != model.CodeConcurrency || oldRun == nil || !oldRun.Phase.IsActive() {
+		return err
+	}
+
+	// The old instance's run counts against the limits until it has stopped, so check them without that run.
+	next := &model.Run{Workspace: cmd.Workspace, User: v.Caller.User, Kind: cmd.Kind, Resources: cmd.Resources}
+	if denial := v.CheckReplacement(next, oldRun); denial != nil {
+		return denial
+	}
+	cmd.Start = false
 	return v.TryCommands(v.NewRequestCaller(), v.Now(), commands...)
+}
+
+// addSecretChanges adds the secret template variables to which req gives a new value to the plan's changes. Only the
+// owner of the instance that req replaces learns whether they match.
+func addSecretChanges(
+	v *api.View, plan *model.InstancePlan, cmd *state.CreateInstance, req *model.CreateInstanceRequest,
+) error {
+	old := v.Instance(req.Replaces)
+	if old == nil || old.Owner != v.Caller.User || v.Caller.Run != "" {
+		return nil
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(req.Template.Variables)) {
+		sealed, wasSecret := old.Secrets[name]
+		if _, isSecret := cmd.Secrets[name]; !isSecret || !wasSecret {
+			continue
+		}
+
+		stored, err := v.Service.Cluster.Open(sealed)
+		if err != nil {
+			return err
+		}
+		if stored.Reveal() != req.Template.Variables[name] {
+			plan.Changes = append(plan.Changes, model.Change{Flag: "var", Item: name})
+		}
+	}
+	return nil
 }
 
 // addPrice adds to p the resources that a run would get at that placement, and their price. A run that has to wait only

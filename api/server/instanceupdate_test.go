@@ -78,8 +78,13 @@ func TestUpdateInstance(t *testing.T) {
 	// A priority from a cluster admin doesn't extend to more resources or more time.
 	r.request("POST", "instances/two/stop", "")
 	decode[model.Instance](t, r.request("PATCH", "instances/two", `{"priority":5,"preemptible":true,"max_duration_seconds":3600}`), 200)
-	for _, body := range []string{`{"timeout_restarts": 5}`, `{"resources":{"cpu_milli":4000}}`, `{"preemptible":false}`, `{"max_duration_seconds":0}`, `{"idle_timeout_seconds":0}`} {
+	for _, body := range []string{`{"resources":{"cpu_milli":4000}}`, `{"preemptible":false}`, `{"max_duration_seconds":0}`, `{"idle_timeout_seconds":0}`} {
 		wantProblem(t, patch(body), 403, model.CodeDenied, "elevated priority (5)", "also set the priority to 0")
+	}
+	wantProblem(t, patch(`{"timeout_restarts": 5}`), 422, model.CodeInvalid, "only applies to jobs")
+	requeues := &state.UpdateInstance{ID: inst.ID, Policies: model.PolicyRequest{TimeoutRestarts: new(5)}}
+	if _, err := r.Propose(t.Context(), requeues, anna.StateCaller()); model.CodeOf(err) != model.CodeDenied {
+		t.Errorf("the state answers more requeues with %v", err)
 	}
 	decode[model.Instance](t, patch(`{"description":"d"}`), 200)
 	decode[model.Instance](t, patch(`{"priority":0,"resources":{"gpu_fraction":250}}`), 200)

@@ -126,7 +126,7 @@ func TestPastedCommands(t *testing.T) {
 	}
 	create := "berth up train --no-start -f none -w vision --image " + testdaemon.ImageName
 	ben.typeLine(create, false) // names are personal
-	differs := anna.typeLine(create, false)
+	differs := anna.typeLine(create, true)
 	wantText(t, differs, "unapplied changes")
 	anna.pasteAll(strings.Join(linesWith(differs, "--recreate"), ""), 1)
 	if out := anna.typeLine(create, false); strings.Contains(out, "unapplied changes") {

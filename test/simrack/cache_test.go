@@ -66,7 +66,7 @@ func TestWhoSharesACache(t *testing.T) {
 		anna.Berth("stop", "named", "--wait")
 		r.Hosts[0].Berth("transfer", "anna/named", "--to", "bob")
 		check("none", bob, "start", "named")
-		check("none", anna, "up", "-d", "box", "--image", Image, "--cache=models")
+		check("none", anna, "up", "-d", "box", "--image", Image)
 
 		for name := range strings.FieldsSeq(anna.Berth("ps", "-o", "name")) {
 			_, _ = anna.TryBerth(t.Context(), "stop", name) // some are other people's

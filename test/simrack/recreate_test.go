@@ -120,7 +120,7 @@ func TestRecreateRemovesAPortThatWasMadePublic(t *testing.T) {
 		anna.do("up --trust --access port:db=public")
 
 		anna.putFile("berth.yaml", withoutPort)
-		anna.want("up --trust", "unapplied changes")
+		anna.wantRefusals("up --trust", "unapplied changes")
 		anna.do("up --recreate --trust")
 		wantSettings(anna.User, "train", `!"5432"`)
 		anna.wantRefusals("up --recreate --trust --access port:db=public", "no port")

@@ -126,8 +126,12 @@ func TestDependentIsSkippedIfItsDependencyCannotStart(t *testing.T) {
 		u := r.Hosts[0].User
 		submit(u, "prep", "--array", "0", "--", "collect")
 		submit(u, "train", "--after", "prep", waits, "--", "collect")
-		if out, err := u.TryBerth(t.Context(), "start", "train", "prep"); err == nil || !strings.Contains(out, "skipped train") {
+		before := u.Berth("ps", "--runs", "-o", "name")
+		if out, err := u.TryBerth(t.Context(), "start", "train", "prep"); err == nil || !strings.Contains(out, "prep") {
 			t.Errorf("%v: %s", err, out)
+		}
+		if after := u.Berth("ps", "--runs", "-o", "name"); after != before {
+			t.Errorf("runs after the refusal:\n%s\nwant:\n%s", after, before)
 		}
 	})
 }

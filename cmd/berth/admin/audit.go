@@ -35,6 +35,11 @@ Add --file to also verify the records exported by history.audit_export.`,
   berth admin audit --verify --file /var/lib/berth/audit.jsonl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if verify {
+				for _, filter := range []string{"last", "actor", "action", "object"} {
+					if err := cli.RejectBoth(c, "verify", filter); err != nil {
+						return err
+					}
+				}
 				return verifyAudit(c.Context(), a, cl, file)
 			}
 			if file != "" {

@@ -78,13 +78,19 @@ It also clears a failed health check and accepts the GPU's current speed as norm
 checks are on, the node checks the GPU again before its next run.`,
 		Example: `  berth admin device clear gpu-1/3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if err := checkDeviceAction(c.Context(), cl, args, "clear", nil); err != nil {
+				return err
+			}
+
 			for _, ref := range args {
 				d, err := cl.Devices.Do(c.Context(), ref, "clear")
 				if err != nil {
 					return err
 				}
 				nodeName := cli.NewNameResolver(c.Context(), cl).Node(d.Node)
-				a.PrintLine("clearing faults on %s", d.NameOn(nodeName))
+				if err := a.PrintResult(d, d.UUID, "clearing faults on %s", d.NameOn(nodeName)); err != nil {
+					return err
+				}
 			}
 			return nil
 		}),
@@ -100,4 +106,12 @@ func deviceForgetCommand(a *cli.App) *cobra.Command {
 a GPU that's still detected or allocated to a run.`,
 		Example: `  berth admin device forget GPU-11111111-2222-3333-4444-555555555555`,
 	}, cli.Devices, "GPU %s removed")
+}
+
+// checkDeviceAction returns an error unless an action would succeed for all of the GPUs. request may be nil.
+func checkDeviceAction(ctx context.Context, cl *client.Client, refs []string, action string, request any) error {
+	return cli.CheckAll(ctx, cl, refs, func(ctx context.Context, ref string) error {
+		_, err := cl.Devices.DoWith(ctx, ref, action, request)
+		return err
+	})
 }

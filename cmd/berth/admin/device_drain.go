@@ -101,6 +101,10 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) error {
 // drainDevices drains the given GPUs and prints the result for each. It starts every drain before it waits for any,
 // so that a stopped run doesn't move to a GPU that is about to be drained too.
 func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []string, f *deviceDrainFlags) error {
+	if err := checkDeviceAction(ctx, cl, refs, "drain", f.request); err != nil {
+		return err
+	}
+
 	var drained []*gpu.Device
 	drainErr := cli.ForEach(ctx, refs, func(ref string) error {
 		d, err := cl.Devices.DoWith(ctx, ref, "drain", f.request)
@@ -219,6 +223,10 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 		Example: `  berth admin device enable gpu-1/3
   berth admin device enable gpu-1/3 --all`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if err := checkDeviceAction(c.Context(), cl, args, "enable", request); err != nil {
+				return err
+			}
+
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				d, err := cl.Devices.DoWith(c.Context(), ref, "enable", request)
 				if err != nil {

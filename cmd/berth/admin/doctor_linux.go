@@ -58,8 +58,8 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 	f.StringArrayVar(&peers, "peer", nil, "IP address of a machine that should be able to reach this node")
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if a.Addr != "" {
-			return cli.Usagef("doctor can only check this machine").Advise("Run it on the node itself, without --addr")
+		if a.Addr != "" || c.Flags().Changed("context") {
+			return cli.Usagef("doctor can only check this machine").Advise("Run it on the node itself, without --addr or --context")
 		}
 
 		if subnet != "" {

@@ -78,6 +78,9 @@ prints one event per line.`,
 			if err := cli.RejectBoth(c, "instance", "object"); err != nil {
 				return err
 			}
+			if err := cli.RejectBoth(c, "after", "last"); err != nil {
+				return err
+			}
 			if after != "" && !follow {
 				return cli.Usagef("--after requires --follow")
 			}

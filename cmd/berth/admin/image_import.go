@@ -77,6 +77,12 @@ func importToNodes(
 		}
 	}
 
+	if len(nodes) > 1 {
+		if err := cli.FindAll(ctx, cl.Nodes, nodes); err != nil {
+			return err
+		}
+	}
+
 	var imported []storedImage
 	var errs []error
 	for _, node := range nodes {

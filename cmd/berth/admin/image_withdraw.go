@@ -83,6 +83,9 @@ func imageReinstateCommand(a *cli.App) *cobra.Command {
 		Example:           `  berth image reinstate sha256:4f1c…`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if err := cli.CheckAll(c.Context(), cl, args, cl.WithdrawnImages.Delete); err != nil {
+				return err
+			}
 			return a.ForEach(c.Context(), args, "image %s reinstated", func(digest string) error {
 				return cl.WithdrawnImages.Delete(c.Context(), digest)
 			})

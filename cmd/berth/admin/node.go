@@ -45,6 +45,7 @@ func nodeListCommand(a *cli.App) *cobra.Command {
 		return err
 	}
 	c.Flags().FuncP("label", "l", "filter by label `selector`, e.g. pool=teaching (repeatable)", addSelector)
+	cli.AllowRepeats(c.Flags(), "label")
 	return c
 }
 

@@ -22,13 +22,30 @@ func plainAction(name string) nodeAction {
 	}
 }
 
-// nodeActionCommand turns c into a command that takes a list of nodes. For each node in turn, the command calls do,
-// and then prints the message that outcome returns for the updated node.
+// nodeActionCommand is like nodeStepsCommand, for an action that does nothing but send its request.
 func nodeActionCommand(
 	a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text,
 ) *cobra.Command {
+	return nodeStepsCommand(a, c, do, do, outcome)
+}
+
+// nodeStepsCommand turns c into a command that takes a list of nodes. For each node in turn, the command calls do,
+// and then prints the message that outcome returns for the updated node.
+//
+// send makes the same requests as do, without asking or waiting. The command uses it to check all nodes first.
+func nodeStepsCommand(
+	a *cli.App, c cobra.Command, send, do nodeAction, outcome func(*model.Node) message.Text,
+) *cobra.Command {
 	c.Use += " NODE..."
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		err := cli.CheckAll(c.Context(), cl, args, func(ctx context.Context, ref string) error {
+			_, err := send(ctx, cl, ref)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+
 		return cli.ForEach(c.Context(), args, func(ref string) error {
 			n, err := do(c.Context(), cl, ref)
 			if err != nil {
@@ -100,7 +117,11 @@ To accept all changes automatically: berth admin cluster set --auto-accept alway
 		return message.New("accepted hardware on node %s", n.Name)
 	}
 
-	return a.WithYesFlag(nodeActionCommand(a, spec, accept, outcome))
+	// What to accept is only known once it has been shown, so the check just finds the nodes.
+	find := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+		return cl.Nodes.Get(ctx, ref)
+	}
+	return a.WithYesFlag(nodeStepsCommand(a, spec, find, accept, outcome))
 }
 
 func nodeFenceCommand(a *cli.App) *cobra.Command {
@@ -143,7 +164,7 @@ You can't fence a reachable node.`,
 			Advise("It stays unschedulable until it reboots or you run `berth admin node uncordon %s`", n.Name)
 	}
 
-	return a.WithYesFlag(nodeActionCommand(a, spec, fence, outcome))
+	return a.WithYesFlag(nodeStepsCommand(a, spec, plainAction("fence"), fence, outcome))
 }
 
 func nodeRestoreCommand(a *cli.App) *cobra.Command {
@@ -162,17 +183,21 @@ Servers don't mount volumes from workers, because a malicious volume could be us
 a server's kernel. If the node simply died and no other worker has room, add --trust-backups.`,
 		Example: `  berth admin node restore gpu-2 --trust-backups`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			restore := func(ctx context.Context, ref string) error { return cl.RestoreNode(ctx, ref, request) }
+			if err := cli.CheckAll(c.Context(), cl, args, restore); err != nil {
+				return err
+			}
+
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				const question = "Is node %s really powered off? Its instances will lose all changes since their last backup."
 				if err := a.ConfirmOnTerminal(question, ref); err != nil {
 					return err
 				}
 
-				if err := cl.RestoreNode(c.Context(), ref, request); err != nil {
+				if err := restore(c.Context(), ref); err != nil {
 					return err
 				}
-				a.PrintLine("node %s marked lost; its instances will resume from their backups", ref)
-				return nil
+				return a.PrintDone(ref, "node %s marked lost; its instances will resume from their backups", ref)
 			})
 		}),
 	}

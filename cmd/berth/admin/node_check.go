@@ -61,6 +61,12 @@ var reachableNodes = cli.Nodes.All().
 
 // checkNodes runs the health check on all nodes concurrently, and prints the results for all GPUs in one table.
 func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []string, load time.Duration) error {
+	if len(nodes) > 1 {
+		if err := cli.FindAll(ctx, cl.Nodes, nodes); err != nil {
+			return err
+		}
+	}
+
 	progress := a.NewProgress()
 	progress.Show("checking GPUs on " + strings.Join(nodes, ", "))
 

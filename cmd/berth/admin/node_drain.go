@@ -65,11 +65,14 @@ func (f *drainFlags) timeForRuns() time.Duration {
 
 func nodeDrainCommand(a *cli.App) *cobra.Command {
 	f := &drainFlags{}
+	send := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
+		return cl.DrainNode(ctx, ref, f.timeForRuns(), f.volumes)
+	}
 	drain := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		return drainNode(ctx, a, cl, ref, f)
 	}
 
-	c := nodeActionCommand(a, cobra.Command{
+	c := nodeStepsCommand(a, cobra.Command{
 		Use:   "drain",
 		Short: "Drain nodes for maintenance or removal",
 		Long: `Drain a node for maintenance or removal. New runs go elsewhere, and runs still active at
@@ -84,7 +87,7 @@ for the moves and fails if a volume can't be moved.`,
 		Example: `  berth admin node drain gpu-1
   berth admin node drain gpu-1 --deadline 8h
   berth admin node drain gpu-1 --now --volumes --wait`,
-	}, drain, drainOutcome)
+	}, send, drain, drainOutcome)
 
 	c.Flags().BoolVar(&f.volumes, "volumes", false, "also move all volumes to other nodes")
 	f.addTo(c, "node")

@@ -138,16 +138,24 @@ func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobr
 		Example:           c.Example,
 		ValidArgsFunction: complete,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			for _, container := range args[1:] {
+			// Like berth rm, reap does what it can.
+			if action == "adopt" {
+				err := cli.CheckAll(c.Context(), cl, args[1:], func(ctx context.Context, container string) error {
+					_, err := cl.Orphans(args[0]).Do(ctx, container, action)
+					return err
+				})
+				if err != nil {
+					return err
+				}
+			}
+
+			return cli.ForEach(c.Context(), args[1:], func(container string) error {
 				n, err := cl.Orphans(args[0]).Do(c.Context(), container, action)
 				if err != nil {
 					return err
 				}
-				if err := a.PrintResult(n, n.Name, "container %s on node %s %s", container, n.Name, done); err != nil {
-					return err
-				}
-			}
-			return nil
+				return a.PrintResult(n, n.Name, "container %s on node %s %s", container, n.Name, done)
+			})
 		}),
 	}
 }

@@ -46,8 +46,7 @@ To reuse the machine as a new node, first run berthd clear --move-files on it.`,
 			if err := cl.RemoveNode(c.Context(), args[0], loseVolumes); err != nil {
 				return err
 			}
-			a.PrintLine("node %s removed%s", args[0], lost)
-			return nil
+			return a.PrintDone(args[0], "node %s removed%s", args[0], lost)
 		}),
 	}
 

@@ -53,12 +53,22 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 		return changeRole(ctx, a, cl, ref, role)
 	}
 
+	send := func(ctx context.Context, cl *client.Client, ref string) (n *model.Node, err error) {
+		if !reflect.ValueOf(change).IsZero() {
+			n, err = cl.Nodes.DoWith(ctx, ref, "update", change)
+		}
+		if err != nil || role == "" {
+			return n, err
+		}
+		return cl.SetNodeRole(ctx, ref, role)
+	}
+
 	outcome := func(n *model.Node) message.Text {
 		showRole := role != ""
 		return message.Plain(describeNodeSettings(n, change, showRole))
 	}
 
-	c := nodeActionCommand(a, spec, update, outcome)
+	c := nodeStepsCommand(a, spec, send, update, outcome)
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		if runs != "" {
 			change.NoRuns = new(runs == "off")
@@ -99,6 +109,7 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 		return label.Validate(*labels)
 	})
 
+	cli.AllowRepeats(c.Flags(), "label")
 	c.Flags().Var(quantity.WordFlag(runs, "on", "off"), "runs",
 		"schedule runs on the node: on, or off for a dedicated server")
 }

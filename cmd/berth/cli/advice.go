@@ -36,6 +36,11 @@ const scopeAnnotation = "scope"
 
 // SetScope sets the scope of commands and their subcommands. Each path names a command, such as "workspace ls".
 func SetScope(root *cobra.Command, scope Scope, paths ...string) {
+	annotate(root, scopeAnnotation, string(scope), paths)
+}
+
+// annotate sets an annotation of the commands that paths name.
+func annotate(root *cobra.Command, key, value string, paths []string) {
 	for _, path := range paths {
 		c, rest := FindCommand(root, strings.Fields(path))
 		if len(rest) > 0 {
@@ -44,7 +49,7 @@ func SetScope(root *cobra.Command, scope Scope, paths ...string) {
 		if c.Annotations == nil {
 			c.Annotations = map[string]string{}
 		}
-		c.Annotations[scopeAnnotation] = string(scope)
+		c.Annotations[key] = value
 	}
 }
 

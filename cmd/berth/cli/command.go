@@ -41,8 +41,11 @@ func (a *App) AddDefaults(c *cobra.Command, flagCompletions map[string]cobra.Com
 
 	// COMMAND in a usage line is a command line to run in a container. Commands that take one check their own
 	// arguments.
-	if c.Args == nil && !strings.Contains(c.Use, "COMMAND") {
-		c.Args = Args(argumentsOf(c)...)
+	if !strings.Contains(c.Use, "COMMAND") {
+		if c.Args == nil {
+			c.Args = Args(argumentsOf(c)...)
+		}
+		c.Args = withoutCommand(c.Args)
 	}
 
 	addFlagAliases(c)

@@ -93,8 +93,7 @@ The built-in context "local" connects to berthd on this node.`,
 				return err
 			}
 
-			a.PrintLine("Switched to context %s", args[0])
-			return nil
+			return a.PrintDone(args[0], "Switched to context %s", args[0])
 		},
 	}
 }

@@ -54,7 +54,7 @@ func ExecuteContext(
 	a.CompleteCommands = a.completeCommands // adds flags to the commands that messages suggest
 
 	// berth validates the command line and prints errors itself, rather than leaving that to cobra.
-	root.Args = cobra.ArbitraryArgs
+	root.Args = withoutCommand(cobra.ArbitraryArgs)
 	root.RunE = showHelp
 	root.SilenceErrors = true
 	root.SilenceUsage = true
@@ -110,6 +110,12 @@ func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 		return err
 	}
 	if err := checkWorkspaceFlag(c); err != nil {
+		return err
+	}
+	if err := a.checkWorkspaceApplies(c, args); err != nil {
+		return err
+	}
+	if err := checkTimeout(c); err != nil {
 		return err
 	}
 	if err := a.checkOutputFormat(c); err != nil {

@@ -38,6 +38,9 @@ var flagAliasGroups = [][]string{
 	{"node", "nodes"},
 }
 
+// aliasAnnotation holds the name of the flag that a hidden alias stands for.
+const aliasAnnotation = "alias-of"
+
 // addFlagAliases looks for flags of c that appear in flagAliasGroups, and adds the other names in each group as hidden
 // aliases.
 func addFlagAliases(c *cobra.Command) {
@@ -57,6 +60,7 @@ func addFlagAliases(c *cobra.Command) {
 			f.Func(name, "", func(value string) error { return f.Set(original, value) })
 			alias := f.Lookup(name)
 			alias.Hidden = true
+			alias.Annotations = map[string][]string{aliasAnnotation: {original}}
 			alias.NoOptDefVal = f.Lookup(original).NoOptDefVal // so that an alias of a boolean flag needs no value
 		}
 	}

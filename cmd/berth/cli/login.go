@@ -44,6 +44,14 @@ Logins are saved in ~/.config/berth/config.toml, readable only by you.`,
   berth login 10.0.0.1:7181 --ca-hash 3f1c… --name lab <key.txt`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) (err error) {
+			if a.Addr != "" || a.contextName != "" {
+				return Usagef("--addr and --context don't apply to a new login").
+					Advise("Pass the address as an argument, and name the context with --name")
+			}
+			if len(args) > 0 && a.Socket != "" {
+				return Usagef("can't combine an address with --socket")
+			}
+
 			socket := cmp.Or(a.Socket, a.Env.Get("BERTH_SOCKET"))
 			switch {
 			case len(args) > 0:

@@ -23,6 +23,32 @@ func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
+const repeatableAnnotation = "repeatable"
+
+// AllowRepeats marks flags that collect their values although their type isn't a list.
+func AllowRepeats(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		Must(flags.SetAnnotation(name, repeatableAnnotation, []string{"true"}))
+	}
+}
+
+// amountTypes are the types of flags that take a number, a size or a length of time.
+var amountTypes = []string{"int", "size", "cores", "percent", "duration", "duration|none", "number|none", "usd|none"}
+
+// IsRepeatable reports whether a flag can be given again. Either it collects its values, or nobody could mean both of
+// them, and the last one wins as in Docker. Wrapper scripts rely on that to let their callers override a default.
+func IsRepeatable(f *pflag.Flag) bool {
+	_, isSlice := f.Value.(pflag.SliceValue)
+	isList := isSlice || slices.Contains([]string{"strings", "selector"}, f.Value.Type())
+	if isList || f.Annotations[repeatableAnnotation] != nil {
+		return true
+	}
+
+	isBoolean := f.NoOptDefVal != ""
+	isAmount := slices.Contains(amountTypes, f.Value.Type())
+	return isBoolean || isAmount || slices.Contains([]string{"image", "template", "output"}, f.Name)
+}
+
 // checkEmptyArguments rejects empty arguments, except within a command that will run in a container.
 func checkEmptyArguments(c *cobra.Command, args []string) error {
 	// With a usage line such as "run [NAME] -- COMMAND", check only the name. It was omitted if "--" comes first.
@@ -40,25 +66,36 @@ func checkEmptyArguments(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// checkFlagValues returns the first error that checkFlagValue finds among the flags on the command line. It parses the
-// command line again, because pflag doesn't keep the text that the user typed.
+// checkFlagValues checks each flag on the command line with checkFlagValue, and rejects a second value for a flag
+// that can't be repeated. It parses the command line again, because pflag doesn't keep the text that the user typed.
 func (a *App) checkFlagValues(c *cobra.Command) error {
-	// Neither Find nor ParseAll can fail, because cobra has already parsed the same arguments.
-	_, args, _ := c.Root().Find(a.args)
-	var firstErr error
-	_ = c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error {
-		if firstErr == nil {
-			firstErr = checkFlagValue(f, value)
+	_, args, _ := c.Root().Find(a.args) // can't fail, because cobra has already found the command
+
+	values := map[string]string{}
+	return c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error {
+		if err := checkFlagValue(f, value); err != nil {
+			return err
+		}
+		if original := f.Annotations[aliasAnnotation]; original != nil {
+			f = c.Flags().Lookup(original[0])
+		}
+
+		earlier, repeated := values[f.Name]
+		values[f.Name] = value
+		if repeated && earlier != value && !IsRepeatable(f) {
+			return withUsage(c, Usagef("--%s specified twice, but it takes one value", f.Name))
 		}
 		return nil
 	})
-	return firstErr
 }
 
-// checkFlagValue rejects two things that pflag accepts: an empty value, and a duration with a plus sign.
+// checkFlagValue rejects what pflag accepts: an empty value or list item, and a duration with a plus sign.
 func checkFlagValue(f *pflag.Flag, value string) error {
 	if value == "" && f.Annotations[allowEmptyAnnotation] == nil {
 		return Usagef("--%s can't be empty", f.Name).Advise(emptyHint)
+	}
+	if f.Value.Type() == "stringSlice" && slices.Contains(strings.Split(value, ","), "") {
+		return Usagef("--%s has an empty item", f.Name).Advise(emptyHint)
 	}
 
 	kind, _ := pflag.UnquoteUsage(f)

@@ -97,6 +97,9 @@ Exit codes:
 		"key ls", "key rotate", "key revoke", "notify")
 	cli.SetScope(root, cli.ScopeWorkspace, "admin audit", "admin ledger")
 
+	cli.SetTextOnly(root, "shell", "exec", "ssh", "ssh-proxy", "ssh-config", "port-forward", "ui", "init", "login",
+		"logout", "completion", "man")
+
 	a.AddDefaults(root, workload.FlagCompletions(a))
 	return root
 }

@@ -179,6 +179,11 @@ func (p *Printer) PrintResult(object any, name, format string, args ...any) erro
 	return nil
 }
 
+// PrintDone is like PrintResult, for a command that has no object to show, such as one that deletes it.
+func (p *Printer) PrintDone(name, format string, args ...any) error {
+	return p.PrintResult(map[string]string{"name": name}, name, format, args...)
+}
+
 // PrintLine writes a line to standard output.
 func (p *Printer) PrintLine(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)

@@ -170,6 +170,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 			return nil
 		})
 
+	cli.AllowRepeats(f, "server-addresses")
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan for new workspaces")
 	// A grant, such as guaranteed GPUs, gives a workspace something instead of restricting it, and has no default.
 	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable,

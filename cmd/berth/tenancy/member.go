@@ -100,6 +100,18 @@ already taken. If it's the same person, add them without --key.`,
 			return err
 		}
 
+		// Don't add the member unless the key can be created too.
+		if withKey {
+			me, err := cl.Identity(c.Context())
+			if err != nil {
+				return err
+			}
+			if !me.ClusterAdmin && me.User != args[0] {
+				return model.Errorf(model.CodeDenied, "creating a key for %s requires cluster admin rights", args[0]).
+					Advise("To only add the member, omit --key")
+			}
+		}
+
 		request := model.AddMemberRequest{User: args[0], Role: cmp.Or(role, model.RoleMember), NewLogin: withKey}
 		m, err := cl.Members(ref).Create(c.Context(), request)
 

@@ -220,6 +220,9 @@ cluster leader, like a real one. The exit code is 1 if any delivery fails.`,
 				}
 			}
 
+			if err := cli.FindAll(c.Context(), cl.Targets, refs); err != nil {
+				return err
+			}
 			return cli.ForEach(c.Context(), refs, func(ref string) error {
 				t, err := testTarget(c.Context(), cl, ref)
 				if err != nil {

@@ -205,8 +205,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 			}
 
 			n := cli.NewNameResolver(c.Context(), cl)
-			a.PrintLine("price for %s%s removed", priceName(&p), nodeSuffix(n, &p))
-			return nil
+			return a.PrintDone(priceName(&p), "price for %s%s removed", priceName(&p), nodeSuffix(n, &p))
 		}),
 	}
 

@@ -220,7 +220,13 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 
 	f := c.Flags()
 	f.Func("name", "new `name`", func(text string) error { return setName(&text) })
-	f.BoolFunc("no-name", "remove the name", func(string) error { return setName(nil) })
+	f.BoolFunc("no-name", "remove the name", func(text string) error {
+		remove, err := strconv.ParseBool(text)
+		if err != nil || !remove {
+			return err
+		}
+		return setName(nil)
+	})
 	f.Var(quantity.TextFlag(&change.Slug), "slug", "new slug (frees the old one for other workspaces)")
 	f.BoolFunc("confirm-slug",
 		"approve the slug for use in SSO claims and share permissions (cluster admins)",
@@ -264,6 +270,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 		return nil
 	})
 
+	cli.AllowRepeats(f, "pools")
 	addWorkspaceFlags(c, &change.WorkspaceLimitsChange, &change.IsDefault)
 	addRetentionFlag(c, &change.Retention, &change.KeepsJobFiles)
 	f.BoolVar(&dryRun, "dry-run", false, "show what --retention would delete sooner, with sizes, and change nothing")

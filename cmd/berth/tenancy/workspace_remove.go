@@ -68,8 +68,7 @@ ledger under the workspace ID.`,
 			if err != nil {
 				return err
 			}
-			a.PrintLine("workspace %s deleted", args[0])
-			return nil
+			return a.PrintDone(args[0], "workspace %s deleted", args[0])
 		}),
 	}
 

@@ -150,6 +150,13 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 		return err
 	}
 
+	if len(n.upload.followed) > 0 && n.upload.dir == "" {
+		return cli.Usagef("--follow-links requires --upload")
+	}
+	if err := n.dropUnusedGPUSettings(ctx, cl); err != nil {
+		return n.blameTemplate(err)
+	}
+
 	commandIsTyped := n.fromFile.command == nil
 	if commandIsTyped {
 		// The command starts in the uploaded copy of the current directory.
@@ -163,6 +170,26 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 
 	if err := setCommand(ctx, cl, &n.request, command); err != nil {
 		return n.blameTemplate(err)
+	}
+	return nil
+}
+
+// dropUnusedGPUSettings removes berth.yaml's GPU type and memory from a request that gets no GPU. They are meant for the
+// file's tasks that have one, and the server would refuse them.
+func (n *createFlags) dropUnusedGPUSettings(ctx context.Context, cl *client.Client) error {
+	r := &n.request.Resources
+	fromFile := &n.fromFile.request.Resources
+	if r.GPUCount != nil || (fromFile.GPUType == nil && fromFile.GPUMemoryMiB == nil) {
+		return nil
+	}
+
+	t, err := cl.Templates.Get(ctx, n.request.Template.Name)
+	if err != nil {
+		return err
+	}
+	if t.Resources.GPUCount == 0 {
+		r.GPUType = n.typed.Resources.GPUType
+		r.GPUMemoryMiB = n.typed.Resources.GPUMemoryMiB
 	}
 	return nil
 }

@@ -80,6 +80,10 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		// A bare NAME takes its value from this machine's environment.
 		if !hasValue {
 			localValue, isSet := a.Env.Lookup(name)
+			if !isSet && !e.isFromBerthFile() {
+				return nil, cli.Usagef("--env %s: not set in your environment", name).
+					Advise("Export it first, or pass a value: --env %s=VALUE", name)
+			}
 			if !isSet {
 				e.warnUnset(a, name)
 				continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"berth/cmd/berth/cli"
 	"berth/cmd/berth/quantity"
 	"berth/model"
 )
@@ -48,6 +49,7 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 		implyFaultPolicy(spec, policies.RestartPolicy.Mode)
 		return nil
 	})
+	cli.AllowRepeats(c.Flags(), "restart")
 }
 
 // implyFaultPolicy keeps the GPU fault policy consistent with the restart mode. With "never", it overrides an inherited

@@ -17,6 +17,9 @@ type instanceAction struct {
 	apply       actionFunc
 	targetPhase string // the state that the action leads to and --wait waits for: "running", "stopped" or "deleted"
 
+	// prepare, if not nil, is called once with all names, before anything is checked or changed.
+	prepare func(ctx context.Context, cl *client.Client, refs []string) error
+
 	// confirmVerb is the verb for the confirmation prompt, such as "Stop". It's set only for actions that kill an
 	// instance's processes. See confirmAction for when the prompt appears.
 	confirmVerb string
@@ -67,6 +70,19 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {
 	var w waitFlags
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+		if act.prepare != nil {
+			if err := act.prepare(c.Context(), cl, args); err != nil {
+				return err
+			}
+		}
+
+		// Stopping and deleting do what they can, as in Docker. A start must work for every name.
+		if act.targetPhase == "running" {
+			if err := checkStarts(c.Context(), cl, args, act.apply); err != nil {
+				return err
+			}
+		}
+
 		if act.confirmVerb != "" && !a.Yes && a.IsInteractive() {
 			if err := confirmAction(c.Context(), a, cl, args, act); err != nil {
 				return err

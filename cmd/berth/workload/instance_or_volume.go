@@ -56,6 +56,16 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (i
 	return found, nil
 }
 
+// do performs an action that instances and volumes both have.
+func (found instanceOrVolume) do(ctx context.Context, cl *client.Client, action string, request any) error {
+	if found.volume != nil {
+		_, err := cl.Volumes.DoWith(ctx, found.volume.ID, action, request)
+		return err
+	}
+	_, err := cl.Instances.DoWith(ctx, found.instance.ID, action, request)
+	return err
+}
+
 // instanceAndVolumeNames lists instances, jobs and detached volumes, for shell completion.
 func instanceAndVolumeNames(ctx context.Context, cl *client.Client) ([]string, error) {
 	instances, err := cli.InstanceNames(ctx, cl)

@@ -228,6 +228,9 @@ func changeText(c model.Change) string {
 	if c.Item != "" {
 		return c.Flag + " " + c.Item
 	}
+	if c.Has == nil && c.Wants == nil {
+		return c.Flag
+	}
 
 	unit := ""
 	for _, o := range model.OptionsOf(&model.CreateInstanceRequest{}) {

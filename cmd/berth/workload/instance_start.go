@@ -18,17 +18,22 @@ const pullUsage = "pull the latest version of the image (keeps the data and home
 func instanceStartCommand(a *cli.App) *cobra.Command {
 	var options client.StartOptions
 	var flags changeFlags
-	start := func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error) {
-		change, err := flags.request(a)
-		if err != nil {
-			return nil, err
+	var change *model.UpdateInstanceRequest
+	prepare := func(ctx context.Context, cl *client.Client, refs []string) (err error) {
+		change, err = flags.request(a)
+		if err != nil || !options.FreshVolume {
+			return err
 		}
 
-		if options.FreshVolume {
+		for _, ref := range refs {
 			if err := confirmSecondCopy(ctx, a, cl, ref); err != nil {
-				return nil, err
+				return err
 			}
 		}
+		return nil
+	}
+
+	start := func(cl *client.Client, ctx context.Context, ref string) (_ *model.Instance, err error) {
 		if !reflect.ValueOf(*change).IsZero() { // the user also passed flags of berth set
 			ref, err = changeBeforeStart(ctx, cl, ref, change)
 			if err != nil {
@@ -43,7 +48,8 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 		Short: "Start a stopped instance or rerun a job",
 		Long: `Start stopped or failed instances and jobs with their existing files. A job runs its
 command again, and an array reruns its failed and canceled tasks. To change settings
-first, add any flag from berth set. Jobs start in dependency order (see --after).
+first, add any flag from berth set. Jobs start in dependency order (see --after). If one
+of them can't be changed or started, none is.
 
 Rerunning a job that succeeded can overwrite its results, so berth asks first, unless its
 inputs are stale or you name several jobs of one pipeline. In a script, add --yes. To keep
@@ -75,7 +81,7 @@ submit a new job with berth run --like NAME.`,
 	c.Flags().BoolVar(&options.FreshRoot, "fresh-root", false, "reset the root filesystem (keeps the data directory)")
 	c.Flags().BoolVar(&options.Pull, "pull", false, pullUsage)
 	a.WithYesFlag(c)
-	return instanceActionCommand(a, *c, instanceAction{apply: start, targetPhase: "running"})
+	return instanceActionCommand(a, *c, instanceAction{prepare: prepare, apply: start, targetPhase: "running"})
 }
 
 // confirmSecondCopy asks for confirmation before giving an instance a fresh volume while it may still be running on an

@@ -36,6 +36,18 @@ Older backups stay with the previous owner until they expire.`,
 			if r.To == "" {
 				return cli.Usagef("--to USER is required").Advise("To list members: `berth member ls`")
 			}
+
+			err := cli.CheckAll(c.Context(), cl, args, func(ctx context.Context, ref string) error {
+				found, err := findToTransfer(ctx, cl, ref)
+				if err != nil {
+					return err
+				}
+				return found.do(ctx, cl, "transfer", r)
+			})
+			if err != nil {
+				return err
+			}
+
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				return transferOwnership(c.Context(), a, cl, ref, r)
 			})
@@ -48,17 +60,25 @@ Older backups stay with the previous owner until they expire.`,
 	return a.WithYesFlag(c)
 }
 
-func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref string,
-	r model.TransferOwnershipRequest) error {
+// findToTransfer returns the instance or volume that ref names. If it names both, findToTransfer doesn't guess, because
+// a transfer can't be undone.
+func findToTransfer(ctx context.Context, cl *client.Client, ref string) (instanceOrVolume, error) {
 	found, err := findInstanceOrVolume(ctx, cl, ref)
 	if err != nil {
-		return err
+		return found, err
 	}
-
-	// If ref names both an instance and a volume, don't guess, because a transfer can't be undone.
 	if found.namesake != nil {
-		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
+		return found, model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
+	}
+	return found, nil
+}
+
+func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref string,
+	r model.TransferOwnershipRequest) error {
+	found, err := findToTransfer(ctx, cl, ref)
+	if err != nil {
+		return err
 	}
 
 	const question = "Transfer %s to %s, including its image, all files and any credentials they contain?"

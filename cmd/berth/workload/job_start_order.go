@@ -79,6 +79,30 @@ func (g *dependencyGraph) dependsOn(ref, other string) bool {
 	return g.upstream[g.ids[ref]][g.ids[other]]
 }
 
+// inOrder returns the loaded jobs with dependencies before the jobs that depend on them.
+func (g *dependencyGraph) inOrder(refs []string) []string {
+	// A job has more upstream jobs than any of its dependencies, so sorting by that count puts dependencies first.
+	return slices.SortedStableFunc(slices.Values(refs), func(x, y string) int {
+		return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]])
+	})
+}
+
+// checkStarts returns an error unless start would succeed for all of refs, in the order of startInOrder.
+func checkStarts(ctx context.Context, cl *client.Client, refs []string, start actionFunc) error {
+	if len(refs) > 1 {
+		g, err := loadDependencyGraph(ctx, cl, refs)
+		if err != nil {
+			return err
+		}
+		refs = g.inOrder(refs)
+	}
+
+	return cli.CheckAll(ctx, cl, refs, func(ctx context.Context, ref string) error {
+		_, err := start(cl, ctx, ref)
+		return err
+	})
+}
+
 // startInOrder calls start for each of refs, with dependencies before the jobs that depend on them. Otherwise, those
 // jobs would run on old results. For the same reason, if a job fails to start, the jobs that depend on it are skipped.
 func startInOrder(ctx context.Context, cl *client.Client, refs []string, start func(ref string) error) error {
@@ -87,13 +111,8 @@ func startInOrder(ctx context.Context, cl *client.Client, refs []string, start f
 		return err
 	}
 
-	// A job has more upstream jobs than any of its dependencies, so sorting by that count puts dependencies first.
-	refs = slices.SortedStableFunc(slices.Values(refs), func(x, y string) int {
-		return len(g.upstream[g.ids[x]]) - len(g.upstream[g.ids[y]])
-	})
-
 	var failed []string
-	return cli.ForEach(ctx, refs, func(ref string) error {
+	return cli.ForEach(ctx, g.inOrder(refs), func(ref string) error {
 		for _, other := range failed {
 			if g.dependsOn(ref, other) {
 				return model.Errorf(model.CodeConflict, "skipped %s: it depends on %s, which didn't start", ref, other)

@@ -61,6 +61,17 @@ If an instance and a detached volume have the same name, use the ID to select th
 				}
 			}
 
+			err = cli.CheckAll(c.Context(), cl, args, func(ctx context.Context, ref string) error {
+				found, err := findInstanceOrVolume(ctx, cl, ref)
+				if err != nil {
+					return err
+				}
+				return found.do(ctx, cl, "keep", r)
+			})
+			if err != nil {
+				return err
+			}
+
 			return cli.ForEach(c.Context(), args, func(ref string) error {
 				return keep(c.Context(), a, cl, ref, r)
 			})

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -63,6 +64,13 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 
 	inst, err := u.createWithFreeName(ctx, a, cl)
+	if old != nil && model.CodeOf(err) == model.CodeConcurrency {
+		// The old instance's run counts against the limits until it has stopped.
+		_, err = waitForAction(ctx, a, cl, old.ID, "deleted", cmp.Or(u.timeout, client.NoTimeout))
+		if err == nil {
+			inst, err = u.createWithFreeName(ctx, a, cl)
+		}
+	}
 	if err != nil && old != nil && u.request.Volume != "" {
 		// The old instance is gone, so tell the user how to get their files back.
 		failure := message.Errorf("%w", err).Advise("Your files are safe in volume %s. Fix the problem, then run `%s`",

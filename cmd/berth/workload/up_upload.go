@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -59,7 +60,7 @@ func (u *upFlags) syncOrUpload(ctx context.Context, a *cli.App, cl *client.Clien
 	u.request.WorkDir = dirName
 	u.request.Provenance = run.Spec.Provenance
 	u.needsSync = true
-	u.syncBeforeStart(ctx, a, cl, old)
+	_ = u.syncBeforeStart(ctx, a, cl, old) // if it fails, it's repeated for the new instance
 
 	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
 	// followedByFile is berth.yaml's follow-links: the directories that symlinks are followed into.
@@ -128,23 +129,38 @@ func (u *upFlags) missingUploadError(old *model.Instance) error {
 }
 
 // syncBeforeStart syncs early, so that the instance's command starts with the new code. If the volume can't be reached
-// yet, it leaves the sync to syncAfterStart.
-func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
+// yet, it leaves the sync to syncAfterStart. It returns an error only if starting the instance wouldn't help.
+func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	if !u.needsSync {
-		return
+		return nil
 	}
+
 	err := u.syncFiles(ctx, a, cl, inst)
 	u.needsSync = err != nil
+	if _, isUsage := errors.AsType[*cli.UsageError](err); isUsage {
+		return err
+	}
+	return nil
 }
 
-// syncAfterStart syncs if that's still needed. A failure is only a warning.
-func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) {
+// syncAfterStart syncs if that's still needed.
+func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
 	if !u.needsSync {
-		return
+		return nil
 	}
-	if err := u.syncFiles(ctx, a, cl, inst); err != nil {
-		warnWithAdvice(a, fmt.Errorf("can't sync local files: %w", err))
+
+	err := u.syncFiles(ctx, a, cl, inst)
+	if err == nil {
+		return nil
 	}
+	err = fmt.Errorf("can't sync local files: %w", err)
+
+	// The user chose not to wait, and the instance has yet to unpack the files that it was created with.
+	if inst.Status != model.StatusRunning && model.CodeOf(err) == model.CodeConflict {
+		warnWithAdvice(a, err)
+		return nil
+	}
+	return err
 }
 
 // syncFiles sends local changes to the instance. Conflicts are only a warning, because the instance is still usable.

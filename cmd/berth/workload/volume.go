@@ -303,8 +303,7 @@ func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	if err := cl.Volumes.DeleteWith(ctx, ref, map[string]any{"purge": purge}); err != nil {
 		return err
 	}
-	a.PrintLine("Deleting volume %s", ref)
-	return nil
+	return a.PrintDone(ref, "Deleting volume %s", ref)
 }
 
 func volumePruneCommand(a *cli.App) *cobra.Command {

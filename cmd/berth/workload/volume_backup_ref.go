@@ -113,8 +113,7 @@ func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 
-	a.PrintLine("Deleting the backup of %s from %s", name, at)
-	return nil
+	return a.PrintDone(ref, "Deleting the backup of %s from %s", name, at)
 }
 
 // volumeWithID returns the volume whose ID is ref, or nil if there is none.

@@ -123,7 +123,7 @@ files from it with berth cp.
 		Example: `  berth volume restore nb --start
   berth volume restore nb@yesterday`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			inst, err := restoreVolume(c.Context(), a, cl, args[0])
+			inst, err := restoreVolume(c.Context(), a, cl, args[0], w)
 			if err != nil {
 				return err
 			}
@@ -150,8 +150,11 @@ files from it with berth cp.
 }
 
 // restoreVolume restores the backup NAME[@WHEN] for its instance. It doesn't print the outcome, because the daemon
-// sends a notice that says which backup is used and what's missing from it.
-func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) (*model.Instance, error) {
+// sends a notice that says which backup is used and what's missing from it. With --start, it restores
+// nothing unless the instance could then start.
+func restoreVolume(
+	ctx context.Context, a *cli.App, cl *client.Client, ref string, start waitFlags,
+) (*model.Instance, error) {
 	backup, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return nil, err
@@ -167,10 +170,19 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 	// If the instance might still be running on an unreachable node, ask before making a second copy of it.
 	var inst *model.Instance
 	err = confirmSecondCopy(ctx, a, cl, instance)
+	if err == nil && start.enabled {
+		err = cli.CheckAll(ctx, cl, []string{instance}, func(ctx context.Context, ref string) error {
+			if _, err := cl.RestoreVolume(ctx, ref, backup.ID); err != nil {
+				return err
+			}
+			_, err := cl.StartInstance(ctx, ref)
+			return err
+		})
+	}
 	if err == nil {
 		inst, err = cl.RestoreVolume(ctx, instance, backup.ID)
 	}
-	if model.CodeOf(err) == model.CodeNotFound { // from either call
+	if model.CodeOf(err) == model.CodeNotFound { // from any of these calls
 		return inst, model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
 			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`",
 				name, backup.ID)
