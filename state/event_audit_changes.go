@@ -106,6 +106,7 @@ func detailsForAudit(v View, cmd Command) (d auditDetails, known bool) {
 		d.option("fresh_root", c.FreshRoot)
 	case *DeleteInstance:
 		d.option("final", c.IsFinal)
+		d.option("task", c.IsTask)
 	case *KeepInstance:
 		d.renameIf(c.Undo, "unkeep_instance")
 		d.option("until", c.Until)
@@ -233,6 +234,7 @@ func (d *auditDetails) updateWorkspace(c *UpdateWorkspace, old *model.Workspace)
 	d.change("on_fault", old.OnFault, c.OnFault)
 	d.change("pools", old.Pools, c.Pools)
 	d.change("data_retention", old.Retention, c.Retention)
+	d.change("keeps_job_files", old.KeepsJobFiles, c.KeepsJobFiles)
 	d.mention("description", c.Description)
 	d.mention("settings", c.Settings)
 	d.changeFields("", old.Limits, c.Limits)
