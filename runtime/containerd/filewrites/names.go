@@ -11,9 +11,9 @@ var logOrServerState = regexp.MustCompile(strings.Join([]string{
 	// Logs, also when they've been rotated.
 	`\.log([._-][\d._-]+)?$`, `/nohup\.out$`, `^/var/log/`,
 
-	// An open Jupyter tab saves its notebook whenever a cell has printed something. Jupyter's layouts, signatures,
-	// history and collaboration database are in the others.
-	`\.ipynb$`, `/\.jupyter[^/]*(/|$)`, `/\.ipython/`, `/\.local/share/jupyter/`,
+	// An open JupyterLab tab can save its layout every ten seconds, and saves its notebook when a cell has printed
+	// something. Jupyter's signatures, history and collaboration database are in the others.
+	`\.(ipynb|jupyterlab-workspace)$`, `/\.jupyter[^/]*(/|$)`, `/\.ipython/`, `/\.local/share/jupyter/`,
 
 	// VS Code's servers have a heartbeat file, locks and databases.
 	`/\.local/share/code-server/`, `/\.(vscode|openvscode|cursor)-server[^/]*/`, `/User/(workspace|global)Storage/`,
