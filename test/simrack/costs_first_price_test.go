@@ -42,10 +42,13 @@ func TestFirstPriceAppliesToRunningWork(t *testing.T) {
 		time.Sleep(time.Minute)
 
 		for _, name := range names {
-			server.AwaitRunning(name, 1)
-			server.Await(`Paid until`, "get", name)
-			server.Berth("stop", name)
-			checkPaidFor(t, r, name, time.Since(pricedAt), 500*time.Millisecond)
+			if run, _ := server.AwaitRunning(name, 1); run.PaidUntil.IsZero() {
+				t.Errorf("the budget gives %s no deadline", name)
+			}
+			server.Await(`Earlier rate: \$0.00/h until`, "get", name)
+			paid := time.Since(pricedAt)
+			server.Berth("stop", name, "--wait")
+			checkPaidFor(t, r, name, paid, 500*time.Millisecond)
 		}
 	})
 }
@@ -71,7 +74,7 @@ func TestFirstPriceIsLimitedByBudgets(t *testing.T) {
 
 				// SIGTERM comes one grace period before the money runs out.
 				time.Sleep(2 * time.Minute)
-				server.Await(`prepaid time ran out`, "get", "early")
+				server.Await(`Reason: [a-z ]*budget exceeded`, "get", "early")
 				checkPaidFor(t, r, "early", 285*time.Second, 16*time.Second)
 			})
 		})
@@ -88,11 +91,11 @@ func TestGangWaitsForDiskSpaceForFree(t *testing.T) {
 		}
 		submit(server.User, "train", "--gang", "2", "--gpus", "2", "--", "sleep", "infinity")
 		time.Sleep(3*time.Minute + 30*time.Second)
-		server.Await(`waiting for disk space on node `+worker.Name, "get", "train")
+		server.Await(`disk space on node `+worker.Name, "get", "train-1")
 
 		for _, name := range []string{"train-0", "train-1"} {
 			run, _ := server.AwaitRunning(name, 1)
-			if run.Unused != (model.UnusedTime{}) || run.ChargedMS > 10_000 {
+			if run.Unused != (model.UnusedTime{}) || run.ChargedMS > time.Since(run.Times.Starting).Milliseconds()+1000 {
 				t.Errorf("%s is charged for %d ms: %+v", name, run.ChargedMS, run.Unused)
 			}
 		}

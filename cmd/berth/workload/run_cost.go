@@ -93,10 +93,6 @@ func moneySections(r *model.Run) []output.Section {
 	if r.Rate > 0 {
 		sections = append(sections, output.Section{Label: "Charged time", Text: words.Millis(r.ChargedMS)})
 	}
-	for _, p := range r.EarlierRates {
-		text := words.Money(p.Rate) + "/h until " + output.Time(p.Until) + ", when a price was set"
-		sections = append(sections, output.Section{Label: "Earlier rate", Text: text})
-	}
 	if r.UnpaidMS > 0 {
 		sections = append(sections, output.Section{Label: "Unpaid time", Text: words.Millis(r.UnpaidMS)})
 	}
@@ -121,8 +117,14 @@ func moneySections(r *model.Run) []output.Section {
 	return append(sections, output.Section{Label: "Max duration", Text: maxDurationText(r)})
 }
 
-// unusedSections describes how long a run's GPUs went unused because they were broken or idle, or the start was slow.
+// unusedSections explains a run's cost: the rates that it had before, and how long its GPUs went unused because they
+// were broken or idle, or the start was slow.
 func unusedSections(r *model.Run) (sections []output.Section) {
+	for _, p := range r.EarlierRates {
+		text := words.Money(p.Rate) + "/h until " + output.Time(p.Until) + ", when a price was set"
+		sections = append(sections, output.Section{Label: "Earlier rate", Text: text})
+	}
+
 	if r.Unused.BrokenMS > 0 {
 		sections = append(sections, output.Section{
 			Label: "Not charged",
