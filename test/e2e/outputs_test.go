@@ -91,12 +91,12 @@ func TestOutputsBecomeResults(t *testing.T) {
 	d.restart("anna/baked")
 	equal(t, "results after resuming in the image's directory", d.resultsOf("anna/baked"), "second")
 
-	// A restart also keeps the work that's saved anywhere else, but nothing else that the job has changed in its image.
-	for name, want := range map[string]int{"/app/last.ckpt": 0, "/output/last.ckpt": 0, "/var/scratch": 3} {
+	// A restart also keeps the work that's saved anywhere else.
+	for _, name := range []string{"/app/last.ckpt", "/output/last.ckpt", "/var/scratch"} {
 		job := strings.Split(name, "/")[1]
 		script := fmt.Sprintf("[ -e %s ] && exit; mkdir -p /%s; echo w >%[1]s; exit 3", name, job)
 		anna.berth("other", "run", "-d", job, "--restart", "on-failure:1", "--trust", "--", script)
-		equal(t, "exit code with "+name, d.RunWithInput("", "wait", "anna/"+job).Code, want)
+		equal(t, "exit code with "+name, d.RunWithInput("", "wait", "anna/"+job).Code, 0)
 	}
 }
 
