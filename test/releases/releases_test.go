@@ -81,13 +81,17 @@ func (tr *trial) recordedAnswers() []Answer {
 	answers, err := tr.release.Answers()
 	tr.must(err)
 
-	// The upgrade lifts the default retention of jobs. checkJobsAreKept covers what replaces it.
+	// The upgrade lifts the default retention, which updates the finished jobs. checkJobsAreKept covers that.
 	for _, answer := range answers {
 		if !strings.HasPrefix(answer.Command, "ps -a ") {
 			continue
 		}
-		for _, job := range answer.Values[0].([]any) {
-			delete(job.(map[string]any), "expires_at")
+		for _, value := range answer.Values {
+			job := value.(map[string]any)
+			if job["expires_at"] != nil {
+				delete(job, "expires_at")
+				delete(job, "updated_at")
+			}
 		}
 	}
 	return answers

@@ -121,9 +121,10 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 			return nil
 		})
 		skipDays(r, 7)
-		anna.Await("AGE paper anna SUCCEEDED .* 91d$", "ps", "-a", "--kind", "job")
+		// The failed job stays too, because berth can't be sure that it made no files.
+		anna.Await("AGE foreign root FAILED .* 91d paper anna SUCCEEDED .* 91d$", "ps", "-a", "--kind", "job")
 		time.Sleep(time.Minute)
-		if disks, err := host.Volumes.List(t.Context()); len(disks) != 1 {
+		if disks, err := host.Volumes.List(t.Context()); len(disks) != 2 {
 			t.Errorf("the host has the disks %+v (%v)", disks, err)
 		}
 	})
