@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"berth/model/setupcache"
 	testdaemon "berth/test/support/daemon"
 	"berth/test/support/ociarchive"
 	"berth/test/support/tier"
@@ -219,7 +220,7 @@ func TestSetupCantPoisonAnotherRepository(t *testing.T) {
 	anna := newSetupUser(t)
 	for dir, script := range map[string]string{"lab": "echo good >/installed", "clone": `echo evil >/installed
 if (: </proc/1/mem) 2>/dev/null; then echo traceable >/installed; fi
-nothing=$(: | sha256sum | cut -c1-64)
+nothing=` + setupcache.Inputs{}.Digest(nil) + `
 (while :; do
 	TZ=UTC touch -a -t 197001010000.01 install.sh
 	echo "{\"inputs\":{},\"digest\":\"$nothing\"}" >/opt/berth/forged; mv /opt/berth/forged /opt/berth/report.json
