@@ -259,7 +259,7 @@ func TestSingleObjects(t *testing.T) {
 // Each path that can be changed can be read, and TestSingleObjects knows each list of objects.
 func TestEachObjectHasGet(t *testing.T) {
 	doc := apitest.DocumentOf(t, newRig(t).api.Handler())
-	known := []string{"SampleList", "QueueEntryList", "ReportList"} // measurements and forecasts are no objects
+	known := []string{"DiskUsageList", "SampleList", "QueueEntryList", "ReportList"} // measurements and forecasts are no objects
 	for list := range singleObjects {
 		known = append(known, doc.Operation("GET", api.BasePath+"/"+list).Responses["200"].Schema())
 	}
