@@ -146,33 +146,7 @@ func changesBetween(v *api.View, old, next model.Instance) ([]model.Change, erro
 		}
 		spec.Env = sealedenv.WithoutMarks(env)
 	}
-	changes := old.ChangesTo(&next)
-
-	// Compare the template's secret variables too, but only values that can't have come from the template itself.
-	template := v.Template(next.Template.Name)
-	if template == nil {
-		return changes, nil
-	}
-	for _, variable := range template.Variables {
-		sealedBefore, wasSecret := old.Secrets[variable.Name]
-		sealedAfter, isSecret := next.Secrets[variable.Name]
-		if !wasSecret || !isSecret || variable.Generate || variable.Default != "" {
-			continue
-		}
-
-		before, err := v.Service.Cluster.Open(sealedBefore)
-		if err != nil {
-			return nil, err
-		}
-		after, err := v.Service.Cluster.Open(sealedAfter)
-		if err != nil {
-			return nil, err
-		}
-		if after.Reveal() != "" && after.Reveal() != before.Reveal() {
-			changes = append(changes, model.Change{Flag: "var", Item: variable.Name})
-		}
-	}
-	return changes, nil
+	return old.ChangesTo(&next), nil
 }
 
 // tryCreation returns the error that applying cmd to the cluster state would return, if any, without applying it.
