@@ -261,6 +261,7 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
         {is_backup_current && " (up to date)"}
         {backup_problem && <div class="warn">Backup overdue: {clause(backup_problem, instance)}</div>}
       </Fact>
+      <Fact title="Not backed up">{volume.not_backed_up}</Fact>
       <Fact title="Not in results">{volume.left_out}</Fact>
     </>
   );
