@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,6 +27,15 @@ func TestLargeResults(t *testing.T) {
 	run := func(job, files string) {
 		d.Run("run", job, "--image", testdaemon.ImageName, "--cpus", "1", "--memory", "512MiB", "--storage", "4GiB",
 			"--", "sh", "-c", train, files)
+
+		// On a busy machine, the node is still linking the files when it reports the job's end.
+		d.Eventually("the node has released the volume of "+job, func(ctx context.Context) error {
+			volume, err := d.Client.Volumes.Get(ctx, d.runOf(job))
+			if err == nil && volume.IdleMiB == 0 {
+				return errors.New("the volume is still in use")
+			}
+			return err
+		})
 	}
 	wantModel := func(dir string) {
 		t.Helper()
