@@ -197,7 +197,7 @@ func TestLostResultsWithoutABackupAreNamed(t *testing.T) {
 		runSweep(root.User)
 		time.Sleep(15 * time.Second)
 		loseForGood(r, r.Hosts[1])
-		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "failed to download results for 2 ") {
+		if out, err := root.TryBerth(t.Context(), "job", "results", "sweep", t.TempDir()); !strings.Contains(fmt.Sprint(out, err), "missing or incomplete for 2 ") {
 			t.Errorf("%v: %s", err, out)
 		}
 	})
