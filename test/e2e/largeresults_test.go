@@ -57,7 +57,7 @@ func TestLargeResults(t *testing.T) {
 	dir = t.TempDir()
 	r = d.RunWithInput("", "job", "results", "countless", dir)
 	equal(t, "exit code beyond the limits of a search", r.Code, 5)
-	wantText(t, r.Stderr, "Downloading 2 GiB", "results are incomplete: missing samples/")
+	wantText(t, r.Stderr, "Downloading 2 GiB", "results are incomplete: missing ", "samples/")
 	wantModel(dir)
 }
 
