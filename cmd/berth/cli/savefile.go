@@ -11,8 +11,8 @@ import (
 // SaveFile stores what write produces in a file that the user has named. An existing file is only replaced if write
 // succeeds. As in any download, it's kept as FILE.~N~ if it has other content that the user may have written.
 func (a *App) SaveFile(file string, write func(io.Writer) error) error {
-	full := a.Env.Path(file)
-	return archive.SaveFile(full, a.NoteBackup, func() error { return durablefile.WriteFrom(full, write) })
+	create := func() error { return durablefile.WriteFrom(a.Env.Path(file), write) }
+	return archive.SaveFile(a.Env.Path(file), a.NoteBackup, create)
 }
 
 // NoteBackup tells the user that a download has replaced a file, and where the old one is.
