@@ -28,15 +28,15 @@ func checkRouting(ctx context.Context, c config.Config) []model.Check {
 		check.Message = "when berthd enables IP forwarding, " + table + " will drop new connections between this " +
 			"node's physical networks (unless network.allow_routing is set)"
 	case network.RoutingBlocked:
-		check.Message = "berth enabled IP forwarding, so " + table + " drops new connections between this node's " +
+		check.Message = "berthd turned on IP forwarding, so " + table + " drops new connections between this node's " +
 			"physical networks (to allow them, set network.allow_routing and reload berthd)"
 	case network.RoutingAllowed:
 		check.Message = "network.allow_routing is set, so berth doesn't block routing between this node's physical networks"
 	case network.RoutingLeftToHost:
-		check.Message = "berth didn't enable IP forwarding, so it doesn't block routing between this node's physical networks"
+		check.Message = "berthd didn't turn on IP forwarding, so it doesn't block routing between this node's physical networks"
 	case network.RoutingRuleMissing:
 		check.Status = model.CheckWarn
-		check.Message = "berth enabled IP forwarding and " + table + " is missing, so this node routes between its " +
+		check.Message = "berthd turned on IP forwarding and " + table + " is missing, so this node routes between its " +
 			"physical networks"
 		check.Fix = "systemctl restart berthd"
 	}

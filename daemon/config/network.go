@@ -25,7 +25,7 @@ type Network struct {
 	DNS            []string `toml:"dns" reload:"true" help:"DNS servers for containers, used if the node's resolv.conf only has a local stub"`
 	Deny           []string `toml:"deny" reload:"true" help:"additional networks to block for containers, notifications and users' image pulls"`
 	Allow          []string `toml:"allow" reload:"true" help:"networks to unblock for containers, e.g. part of network.deny, a Docker or libvirt network, or a VPN"`
-	AllowRouting   bool     `toml:"allow_routing" reload:"true" help:"let this node route between its physical networks, even if it was berth that enabled IP forwarding"`
+	AllowRouting   bool     `toml:"allow_routing" reload:"true" help:"let this node route between its physical networks, even if berthd turned on IP forwarding"`
 }
 
 const maxTransferMbit = 1_000_000

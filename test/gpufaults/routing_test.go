@@ -12,7 +12,7 @@ func TestDoctorNamesTheRoutingRule(t *testing.T) {
 	c.runJob("first", 1, "true")
 
 	out, _ := c.first().Berth(t.Context(), "admin", "doctor", "-o", "json") // other checks fail on a test host
-	if !strings.Contains(out, "berth enabled IP forwarding, so nftables table berth-routing drops") {
+	if !strings.Contains(out, "berthd turned on IP forwarding, so nftables table berth-routing drops") {
 		t.Errorf("the doctor says:\n%s", out)
 	}
 }
