@@ -58,7 +58,7 @@ func TestImageChangeContinuesAfterACrash(t *testing.T) {
 		f.output(onDisk("before", disk, "echo notes >~/notes; echo tool >/tool"))
 		err := os.Rename(root, filepath.Join(disk, runtime.DiskOldRoot))
 		if hasNewLayer {
-			err = errors.Join(err, makeRootLayer(root, layerBase{chain: "of a third image", home: "/home/third", uid: 5}, false))
+			err = errors.Join(err, makeRootLayer(root, layerBase{chain: "of a third image", home: "/home/third", uid: 5}))
 		}
 		if err != nil {
 			t.Fatal(err)
