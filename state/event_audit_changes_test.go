@@ -29,6 +29,7 @@ var unauditedFields = map[string]string{
 	"CreateInstance.HasLauncher":        "doesn't change who has access",
 	"CreateWorkspace.AdjustSlug":        "doesn't change what is created",
 	"DeleteWorkspace.Idle":              "a precondition",
+	"RestoreSnapshot.KeepsPortsClosed":  "always set, to choose the current rule",
 	"SetMember.New":                     "the old role is none",
 	"SetMember.NewLogin":                "a precondition",
 	"SetProviderRole.OnlyDemotes":       "a precondition",

@@ -228,7 +228,7 @@ func (t placer) assign(
 	// Count the run toward the monthly limit, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&placed)
 	meter := billing.NewMeter(&placed, instances.Get(t, "id", placed.Instance), q)
-	if s.RecordsPriced {
+	if s.RecordsPriced && q.Rate > 0 {
 		meter.Priced = resourcesOf(resourcePricesOf(t.view(), &placed))
 	}
 	t.books().Start(meter, s.Stamp, node.Stamp.BootID)

@@ -120,7 +120,9 @@ func TestEveryRouteHeedsIdempotencyKey(t *testing.T) {
 	w.addObjects()
 	w.changingRoutes(func(route, method, path, body string) {
 		first := w.send(method, path, body, "Idempotency-Key", "k")
-		if first.Status >= 300 || strings.HasSuffix(path, ":dry-run") || strings.HasSuffix(path, "/images/pull") { // these store nothing
+		storesNothing := strings.HasSuffix(path, ":dry-run") || strings.HasSuffix(path, "/preview-deletion") ||
+			strings.HasSuffix(path, "/images/pull")
+		if first.Status >= 300 || storesNothing {
 			return
 		}
 		before := w.lastEvent()

@@ -171,11 +171,17 @@ func TestPlanSeesAnotherPassword(t *testing.T) {
 	inst := decode[model.Instance](t, r.request("POST", "instances", fmt.Sprintf(request, "canary", false, "")), 201)
 	r.wantNoCanary(adminPrincipal, "instances/nb", "instances/nb/overrides", "runs")
 
-	for word, want := range map[string]int{"canary": 0, "": 0, "other": 1} {
+	for word, want := range map[string]int{"canary": 0, "": 1, "other": 1} {
 		planned := decode[model.Instance](t, r.request("POST", "instances", fmt.Sprintf(request, word, true, inst.ID)), 201)
 		if len(planned.Plan.Changes) != want {
 			t.Errorf("with the password %q, the changes are %v", word, planned.Plan.Changes)
 		}
+	}
+
+	withoutPassword := fmt.Sprintf(`{"name":"nb","template":{"name":"lab"},"dry_run":true,"replaces":%q}`, inst.ID)
+	planned := decode[model.Instance](t, r.request("POST", "instances", withoutPassword), 201)
+	if len(planned.Plan.Changes) > 0 {
+		t.Errorf("without a password, the changes are %v", planned.Plan.Changes)
 	}
 }
 

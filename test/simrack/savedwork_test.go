@@ -109,7 +109,7 @@ func TestEndedJobsExpireAfterAWarning(t *testing.T) {
 		if _, err := anna.TryBerth(t.Context(), "job", "prune"); err == nil {
 			t.Fatal("jobs were deleted without a confirmation")
 		}
-		anna.Await("^broken \\(anna\\): FAILED .* ago 1 job deleted$", "job", "prune", "--status", "FAILED", "--yes")
+		anna.Await("^broken \\(anna\\): FAILED .* ago.* [KM]?i?B 1 job deleted$", "job", "prune", "--status", "FAILED", "--yes")
 
 		skipDays(r, 84)
 		anna.Await("jobs old, paper will be deleted starting", "status")

@@ -95,7 +95,10 @@ func TestUpKeepsSealedVariables(t *testing.T) {
 		wantOutput(t, anna, "up box", "unapplied", false)
 		wantOutput(t, anna, "up box -e LOCAL=canary1", "unapplied", false)
 		writeProjectFile(r, "vars", "FILE=canary3\n")
-		wantOutput(t, anna, "up box", "unapplied changes: env FILE\n", true)
+		_, err := anna.TryBerth(t.Context(), "up", "box")
+		if err == nil || !strings.Contains(err.Error(), "unapplied changes: env FILE\n") {
+			t.Errorf("berth up doesn't refuse a changed variable: %v", err)
+		}
 
 		// The kept flag's value is no longer on this machine.
 		r.env.Vars = slices.DeleteFunc(r.env.Vars, func(v string) bool { return strings.HasPrefix(v, "LOCAL=") })

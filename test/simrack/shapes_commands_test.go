@@ -316,7 +316,8 @@ func downloaded(file string) step {
 func TestRestartSkipsSuccessfulTasks(t *testing.T) {
 	runTestbed(t, Config{GPUs: 3}, func(t *testing.T, b *testbed) {
 		w := b.addWork(model.ShapeArray)
-		w.must("{create} train --array 0-2 -- train")
+		w.create = "run --array 0-2"
+		w.must("{create} train -- train")
 		w.owner.Await("3 running", "get", "train")
 		for code, task := range []string{"train_0", "train_1"} {
 			run, _ := w.owner.AwaitRunning(task, 1)
