@@ -208,8 +208,11 @@ func isReplaceableSetup(old, setup *model.Instance) bool {
 // It does nothing for other instances.
 func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *model.Instance {
 	adoptsContainer := next.Volume != ""
+	if !job.IsSetup() || adoptsContainer {
+		return job
+	}
 	old := volumes.Get(t, "id", job.Volume)
-	if !job.IsSetup() || old == nil || adoptsContainer {
+	if old == nil {
 		return job
 	}
 
@@ -223,8 +226,11 @@ func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *m
 // returns the updated job. The volume only holds a copy of the upload and what was installed, and each attempt to fix a
 // setup would leave gigabytes. The logs stay. It does nothing for other jobs.
 func (t volumeRules) discardFailedSetupVolume(job *model.Instance) *model.Instance {
+	if !job.IsSetup() {
+		return job
+	}
 	volume := volumes.Get(t, "id", job.Volume)
-	if !job.IsSetup() || volume == nil || hasFinishedSetup(job, t.latestRun(job)) {
+	if volume == nil || hasFinishedSetup(job, t.latestRun(job)) {
 		return job
 	}
 

@@ -23,16 +23,17 @@ func (t retentionRules) isKeptForFiles(job *model.Instance) bool {
 // taken to have none. After any other end, the node's last search may be from an earlier attempt.
 func (t retentionRules) mayHaveFiles(job *model.Instance) bool {
 	succeeded := job.JobStatus() == model.JobSucceeded
+	isEmpty := func(v *model.Volume) bool { return v.Purging || (succeeded && v.Outputs.HasNoFiles) }
+
 	for _, rank := range gangRanks(t, job) {
 		// A volume that was attached or transferred to the job has files that the node's search doesn't count.
 		current := volumes.Get(t, "id", rank.Volume)
-		if current != nil && current.Job == "" {
+		if current != nil && (current.Job == "" || current.Job == rank.ID && !isEmpty(current)) {
 			return true
 		}
 
 		for v := range volumes.Scan(t, "job", rank.ID) {
-			isEmpty := v.Purging || (succeeded && v.Outputs.HasNoFiles)
-			if !isEmpty {
+			if !isEmpty(v) {
 				return true
 			}
 		}

@@ -387,7 +387,9 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	} else if stored == nil || *stored != *v {
 		t.put(v)
 	}
-	t.forgetEmpty(v.ID)
+	if v.Outputs.HasNoFiles {
+		t.forgetEmpty(v.ID)
+	}
 
 	// If the volume is new to the instance, record it there.
 	inst := instances.Get(t, "id", run.Instance)
