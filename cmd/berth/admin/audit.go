@@ -35,7 +35,7 @@ Add --file to also verify the records exported by history.audit_export.`,
   berth admin audit --verify --file /var/lib/berth/audit.jsonl`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if verify {
-				for _, filter := range []string{"last", "actor", "action", "object"} {
+				for _, filter := range []string{"last", "actor", "action", "object", "workspace"} {
 					if err := cli.RejectBoth(c, "verify", filter); err != nil {
 						return err
 					}
@@ -46,7 +46,17 @@ Add --file to also verify the records exported by history.audit_export.`,
 				return cli.Usagef("--file requires --verify")
 			}
 
-			records, err := latestAudit(c.Context(), cl, o, withOneMore(last))
+			// A default workspace doesn't limit the log, or it would hide the cluster's own records unasked.
+			var workspaceID string
+			if flag := c.Flag("workspace"); flag.Changed {
+				w, err := cl.Workspaces.Get(c.Context(), flag.Value.String())
+				if err != nil {
+					return err
+				}
+				workspaceID = w.ID
+			}
+
+			records, err := latestAudit(c.Context(), cl, o, workspaceID, withOneMore(last))
 			if err != nil {
 				return err
 			}
@@ -63,11 +73,13 @@ Add --file to also verify the records exported by history.audit_export.`,
 }
 
 // latestAudit returns the most recent audit records, oldest first. It returns at most last records, or all of them if
-// last is 0.
-func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, last int) ([]model.AuditRecord, error) {
+// last is 0. Unless workspaceID is empty, it only returns that workspace's records.
+func latestAudit(
+	ctx context.Context, cl *client.Client, o client.ListOptions, workspaceID string, last int,
+) ([]model.AuditRecord, error) {
 	var records []model.AuditRecord
 	o.Limit = cli.PageSize
-	if last > 0 {
+	if last > 0 && workspaceID == "" {
 		o.Limit = min(last, o.Limit)
 	}
 
@@ -75,6 +87,10 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 		if err != nil {
 			return nil, err
 		}
+		if workspaceID != "" && r.Workspace != workspaceID {
+			continue
+		}
+
 		records = append(records, r)
 		if len(records) == last {
 			break

@@ -30,7 +30,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 		}
 	}
 
-	records, err := latestAudit(ctx, cl, client.ListOptions{}, 0)
+	records, err := latestAudit(ctx, cl, client.ListOptions{}, "", 0)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func TestVerifyAudit(t *testing.T) {
 		}
 	}
 	for last, want := range map[int][]uint64{0: {2, 3}, 1: {3}} {
-		latest, err := latestAudit(t.Context(), cl, client.ListOptions{}, last)
+		latest, err := latestAudit(t.Context(), cl, client.ListOptions{}, "", last)
 		if got := output.Map(latest, func(r model.AuditRecord) uint64 { return r.Number }); err != nil || !slices.Equal(got, want) {
 			t.Errorf("--last %d: %v, %v", last, got, err)
 		}
