@@ -48,7 +48,7 @@ func (v *View) privateValues(secrets iter.Seq[*model.NamedSecret], variables map
 		sealed[name] = append(sealed[name], value)
 	}
 
-	env, err := sealedenv.Open(v.Service.Cluster, env)
+	env, err := sealedenv.Open(v.Service.Cluster, distinctVariables(env))
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +64,18 @@ func (v *View) privateValues(secrets iter.Seq[*model.NamedSecret], variables map
 		}
 	}
 	return values, nil
+}
+
+// distinctVariables returns a copy of env without repeats. The runs of a job mostly have the same variables.
+func distinctVariables(env []process.EnvVar) (distinct []process.EnvVar) {
+	seen := map[process.EnvVar]bool{}
+	for _, variable := range env {
+		if !seen[variable] {
+			seen[variable] = true
+			distinct = append(distinct, variable)
+		}
+	}
+	return distinct
 }
 
 // DescribeFindings returns a phrase such as "secret TOKEN in /etc/pip.conf".

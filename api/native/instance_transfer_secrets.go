@@ -112,20 +112,23 @@ func searchInstance(
 	return searchVolumes(ctx, v, inst.Name, transferredVolumes(v, inst), search)
 }
 
-// envOfInstance returns the environment variables of both an instance and its latest run, which can differ after an
-// update.
+// envOfInstance returns the environment variables of an instance, its latest run and the earlier runs on its volumes,
+// which can differ after an update.
 func envOfInstance(v *api.View, inst *model.Instance) []process.EnvVar {
-	var runEnv []process.EnvVar
+	env := slices.Clone(inst.Spec.Env)
 	if run := v.Run(inst.Run); run != nil {
-		runEnv = run.Spec.Env
+		env = append(env, run.Spec.Env...)
 	}
-	return slices.Concat(inst.Spec.Env, runEnv)
+	for _, volume := range transferredVolumes(v, inst) {
+		env = append(env, v.EnvOn(volume)...)
+	}
+	return env
 }
 
 // privateValuesOn returns the private values that a volume's files may contain.
 func privateValuesOn(v *api.View, volume *model.Volume) (map[string][]string, error) {
 	job := cmp.Or(v.Instance(volume.Instance), v.Instance(volume.Job), &model.Instance{})
-	env := slices.Concat(job.Spec.Env, lastKnownRun(v, volume).Spec.Env)
+	env := slices.Concat(job.Spec.Env, lastKnownRun(v, volume).Spec.Env, v.EnvOn(volume))
 	return v.PrivateValues(volume.Workspace, volume.Owner, job.Secrets, env)
 }
 

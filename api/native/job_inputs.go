@@ -109,7 +109,8 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 		return addResults(ctx, v, bundle, input.Folder, copies)
 	}
 
-	table, copies, reports, err := findResultsOfParts(ctx, v, input.Job)
+	isReader := input.Job.Owner != v.Caller.User // the caller only acts as an admin
+	table, copies, reports, err := findResultsOfParts(ctx, v, input.Job, isReader)
 	if err != nil {
 		return err
 	}
@@ -158,7 +159,11 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 			return err
 		}
 		if volume.Owner != v.Caller.User {
-			write = withoutSecrets(v, volume, write)
+			secrets, err := v.SecretsInResults(volume)
+			if err != nil {
+				return err
+			}
+			write = withoutSecrets(secrets, write)
 		}
 		if err := bundle.AddArchive(name, func(w io.Writer) error { return write(ctx, w) }); err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"berth/api"
 	"berth/model"
 	"berth/model/jobmetrics"
+	"berth/model/redact"
 	"berth/state"
 )
 
@@ -70,12 +71,48 @@ func listMetrics(
 	}
 
 	fetchMetrics(ctx, v, page.Body.Items, in.Curve)
+	if v.CheckOwner(inst) != nil {
+		redactMetrics(v, page.Body.Items)
+	}
 	if !v.CanReadCollected(inst) {
 		for _, report := range page.Body.Items {
 			hideCollectedFiles(&report.Summary)
 		}
 	}
 	return page, nil
+}
+
+// redactMetrics hides secrets in the text of reports, for a reader. If a run's secrets are no longer known, its report
+// says so instead of showing any metrics.
+func redactMetrics(v *api.View, reports []*jobmetrics.Report) {
+	for _, report := range reports {
+		if report.IsEmpty() {
+			continue
+		}
+
+		job := state.InstanceOrTask(v, report.Instance)
+		secrets, err := v.SecretsInMetrics(job, v.Run(report.Run))
+		if err != nil {
+			report.Summary = jobmetrics.Summary{Run: report.Run, Problem: model.ErrorOf(err).Message}
+			report.StartedOverAfter = ""
+			continue
+		}
+
+		// Change only copies, because a node in this process may have returned the summary that it keeps.
+		masker := redact.NewMasker(secrets)
+		report.Problem = masker.Mask(report.Problem)
+		report.Files = slices.Clone(report.Files)
+		for i := range report.Files {
+			report.Files[i].Name = masker.Mask(report.Files[i].Name)
+		}
+		report.Metrics = slices.Clone(report.Metrics)
+		for i := range report.Metrics {
+			m := &report.Metrics[i]
+			m.Name = masker.Mask(m.Name)
+			m.SharedName = masker.Mask(m.SharedName)
+			m.Text = masker.Mask(m.Text)
+		}
+	}
 }
 
 // hideCollectedFiles empties a summary's list of files if it includes any collected ones. Those are files that berth

@@ -53,7 +53,8 @@ func getJobResults(
 		return getSingleJobResults(ctx, v, job, in)
 	}
 
-	table, copies, _, err := findResultsOfParts(ctx, v, job)
+	isReader := v.CheckOwner(job) != nil
+	table, copies, _, err := findResultsOfParts(ctx, v, job, isReader)
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +80,8 @@ func streamJobResults(
 }
 
 // findResultsOfParts returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
-// metrics reports that went into the table.
-func findResultsOfParts(ctx context.Context, v *api.View, parent *model.Instance) (
+// metrics reports that went into the table. If isReader is set, the metrics are redacted.
+func findResultsOfParts(ctx context.Context, v *api.View, parent *model.Instance, isReader bool) (
 	table []byte, copies []resultCopy, reports []*jobmetrics.Report, err error,
 ) {
 	var layout *model.ArrayLayout // nil for a gang
@@ -104,6 +105,10 @@ func findResultsOfParts(ctx context.Context, v *api.View, parent *model.Instance
 	}
 
 	fetchMetrics(ctx, v, reports, "" /* curve */)
+	if isReader {
+		redactMetrics(v, reports)
+	}
+
 	var filled []jobmetrics.Report
 	for _, report := range reports {
 		filled = append(filled, *report)

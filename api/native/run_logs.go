@@ -3,9 +3,7 @@ package native
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"berth/internal/words"
 	"berth/model"
 	"berth/model/redact"
-	"berth/model/sealedenv"
 	"berth/model/stream"
 	"berth/state"
 )
@@ -105,35 +102,14 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		return nil, nil
 	}
 
-	sealed, err := v.SecretsOfRun(inst, run)
+	values, err := v.SecretsInLog(inst, run)
 	if err != nil {
 		return nil, err
 	}
 
-	// Collect the values to redact: the run's API tokens, the secrets in its environment, and its stored secrets, which
-	// must be decrypted first.
 	secrets := map[string]model.Secret{}
-	if run.Spec.API != "" {
-		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
-			secrets[model.RunTokenKey+strconv.Itoa(i)] = model.NewSecret(token)
-		}
-	}
-
-	env, err := sealedenv.Open(v.Service.Cluster, slices.Concat(inst.Spec.Env, run.Spec.Env))
-	if err != nil {
-		return nil, err
-	}
-	for name, values := range redact.HiddenValues(env) {
-		for i, value := range values {
-			secrets[fmt.Sprint(name, "=", i)] = model.NewSecret(value)
-		}
-	}
-
-	for name, value := range sealed {
-		secrets[name], err = v.Service.Cluster.Open(value)
-		if err != nil {
-			return nil, err
-		}
+	for i, value := range values {
+		secrets[strconv.Itoa(i)] = model.NewSecret(value)
 	}
 	return func(w io.Writer) io.WriteCloser { return redact.NewWriter(w, secrets) }, nil
 }

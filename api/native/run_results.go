@@ -125,6 +125,14 @@ func findResults(v *api.View, id string) (*results, error) {
 		return nil, err
 	}
 
+	var secrets []string
+	if v.CheckOwner(volume) != nil {
+		secrets, err = v.SecretsInResults(volume)
+		if err != nil {
+			return nil, err
+		}
+	}
+
 	last := cmp.Or(lastRunOn(v, volume), run)
 	found, err := chooseResults(v, volume, last)
 	if err != nil {
@@ -157,9 +165,7 @@ func findResults(v *api.View, id string) (*results, error) {
 		}
 		return nil
 	}
-	if isOwner := v.CheckOwner(volume) == nil; !isOwner {
-		found.write = withoutSecrets(v, volume, found.write)
-	}
+	found.write = withoutSecrets(secrets, found.write)
 	return found, nil
 }
 
@@ -200,22 +206,9 @@ func leftOutOf(v *api.View, volume *model.Volume) string {
 	}
 }
 
-// withoutSecrets wraps write so that it hides the secrets of the volume's owner. If those can't be determined, the
-// returned writer fails without sending anything.
-func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outputWriter {
-	values, err := privateValuesOn(v, volume)
-	if err != nil {
-		return func(context.Context, io.Writer) error { return err }
-	}
-	if run := lastRunOn(v, volume); run != nil && run.Spec.API != "" {
-		values[model.RunTokenKey] = model.AllRunTokens(v.Service.Cluster, run.ID)
-	}
-
+// withoutSecrets wraps write so that it hides the given values.
+func withoutSecrets(secrets []string, write outputWriter) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
-		var secrets []string
-		for _, named := range values {
-			secrets = append(secrets, named...)
-		}
 		return redact.Archive(w, secrets, func(w io.Writer) error { return write(ctx, w) })
 	}
 }

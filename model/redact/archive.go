@@ -42,16 +42,15 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 
 // maskEntries copies a tar archive to w, masking forms in its file names, link targets and file contents.
 func maskEntries(w io.Writer, from io.Reader, forms []string) error {
-	mask := func(size int) string { return strings.Repeat("*", size) }
 	var pairs []string
 	for _, form := range forms {
-		pairs = append(pairs, form, mask(len(form)))
+		pairs = append(pairs, form, asterisks(len(form)))
 	}
 	nameMasker := strings.NewReplacer(pairs...)
 
 	in := tar.NewReader(bufio.NewReader(from))
 	out := tar.NewWriter(w)
-	contentMasker := newWriter(out, forms, mask)
+	contentMasker := newWriter(out, forms, asterisks)
 	buffer := make([]byte, 32<<10)
 	empty := true
 	for {

@@ -156,3 +156,36 @@ func TestLeaversEnvironmentIsTransferred(t *testing.T) {
 	ben.must("start", "lab", "--wait")
 	wantText(t, ben.must("exec", "lab", "--", "cat", "/etc/tool", "/etc/notes").Stdout, version, "notes")
 }
+
+// A restart keeps the files that have the first attempt's token, and deleting a secret doesn't take it out of them.
+func TestSharedJobKeepsOldSecretsHidden(t *testing.T) {
+	tier.Invariant(t)
+	t.Parallel()
+	d := newDaemon(t)
+	d.Up()
+	d.Prepare()
+	anna, ben := d.newPerson("anna"), d.newPerson("ben")
+	const first, second = "hf_firstAAAA1111bbbb2222", "hf_secondCCCC3333dddd4444"
+	const script = "echo tokens $HF_TOKEN $TOKEN >>$BERTH_RESULTS/config; cat $BERTH_RESULTS/config"
+	anna.setSecret("TOKEN", pipToken)
+	anna.runSmall("train", testdaemon.ImageName, script, "-e", "HF_TOKEN="+first, "--secret", "TOKEN", "--access", "results=members")
+	anna.must("set", "train", "-e", "HF_TOKEN="+second)
+	anna.must("start", "train", "--yes")
+	anna.must("wait", "train")
+	wantText(t, anna.must("logs", "train").Stdout, first, second, pipToken)
+
+	equal(t, "a teammate's log", ben.must("logs", "anna/train").Stdout, strings.Repeat("tokens [redacted] [redacted]\n", 2))
+	inputs := ben.runSmall("reader", testdaemon.ImageName, "cat $BERTH_INPUTS/train/config | tr -s '*'", "--after", "anna/train")
+	equal(t, "the input of a teammate's job", inputs, strings.Repeat("tokens * *\n", 2))
+
+	anna.must("secret", "rm", "TOKEN")
+	ben.wantSecretFound("can't redact these results", "job", "results", "anna/train")
+	ben.wantSecretFound("can't read results from train: can't redact", "run", "late", "--image", testdaemon.ImageName,
+		"--cpus", "0.2", "--memory", "64MiB", "--storage", "64MiB", "--after", "anna/train", "--", "true")
+	anna.must("job", "results", "train")
+
+	// The refusal advises this rerun.
+	anna.setSecret("TOKEN", "a-new-Value-456")
+	anna.must("run", "again", "--like", "train", "--access", "results=members")
+	ben.must("job", "results", "anna/again")
+}
