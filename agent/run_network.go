@@ -8,11 +8,13 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"time"
 
 	"berth/agent/checkpoint"
 	"berth/agent/containerspec"
 	"berth/agent/hostcheck"
 	"berth/agent/locks"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/runtime"
 )
@@ -67,6 +69,53 @@ func (p *preparer) tryAttach(ctx context.Context, hostPorts map[string]int) (run
 		Gang:           gangSpec(p.assignment.Gang),
 		RoCEInterfaces: p.rdma.Interfaces,
 	})
+}
+
+// closedPorts is what a runner knows about the closed ports in its container's network.
+type closedPorts struct {
+	known    bool          // false until this agent has set the ports, and after a failure
+	names    []string      // the ports that were closed last
+	failures int           // consecutive failures
+	retryAt  time.Duration // when to try again, or 0 if the last attempt succeeded
+}
+
+// updateClosedPorts makes the container's network follow the assignment's ClosedPorts. It isn't one of step's actions,
+// because a port has to close in any state of the container, even during a grace period or a backoff.
+func (r *runner) updateClosedPorts(ctx context.Context, in *input) {
+	if in.assignment == nil || in.container == nil {
+		r.closedPorts = closedPorts{}
+		return
+	}
+
+	names := in.assignment.ClosedPorts
+	upToDate := r.closedPorts.known && slices.Equal(r.closedPorts.names, names)
+	if upToDate || in.now < r.closedPorts.retryAt {
+		return
+	}
+
+	published := r.agent.checkpoint.AccessInfo(in.assignment)
+	if len(published) == 0 {
+		r.closedPorts = closedPorts{}
+		return
+	}
+
+	var hostPorts []int
+	for _, port := range published {
+		if slices.Contains(names, port.Name) {
+			hostPorts = append(hostPorts, port.Port)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
+	defer cancel()
+
+	if err := r.agent.cfg.Networks.SetClosedPorts(ctx, r.run, hostPorts); err != nil {
+		failures := r.closedPorts.failures + 1
+		r.closedPorts = closedPorts{failures: failures, retryAt: r.agent.cfg.Boottime() + retry.Backoff(failures)}
+		r.logFailure("update published ports", err)
+		return
+	}
+	r.closedPorts = closedPorts{known: true, names: names}
 }
 
 // reportMovedAddress tells the cluster if a running run's published ports have moved because the node's address
@@ -183,7 +232,12 @@ func publishedPorts(a *model.Assignment, address string, hostPorts map[string]in
 			return nil, fmt.Errorf("template port %s isn't a number (got %q): %w",
 				port.Name, port.Number, runtime.ErrInvalid)
 		}
-		list = append(list, runtime.PublishedPort{HostIP: address, HostPort: hostPorts[port.Name], Container: number})
+		list = append(list, runtime.PublishedPort{
+			HostIP:    address,
+			HostPort:  hostPorts[port.Name],
+			Container: number,
+			Closed:    slices.Contains(a.ClosedPorts, port.Name),
+		})
 	}
 	return list, nil
 }

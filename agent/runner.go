@@ -86,6 +86,7 @@ type runner struct {
 	failingSince    time.Duration // when the start began failing, or 0 if it isn't failing
 	prepareTask     *task         // pulls the image or prepares the resources
 	probeTask       *task
+	closedPorts     closedPorts
 	stopAPI         func() // nil unless berth's API is being served in the container
 	stopRelay       func() // nil unless the container's requests are being relayed to the node's proxy
 }
@@ -172,6 +173,7 @@ func (r *runner) observe(ctx context.Context) input {
 	r.abortTasks(&in)
 	r.updateAPI(ctx, &in)
 	r.updateRelay(ctx, &in)
+	r.updateClosedPorts(ctx, &in)
 	r.reportMovedAddress(&in)
 
 	a.mu.Lock()
@@ -291,11 +293,12 @@ func (r *runner) setContainer(c *runtime.Container) {
 	r.agent.disk.Wake() // the disk monitor freezes running containers while the disk is full
 }
 
-// wait blocks until something changes, it's time to inspect the container again, or the boot clock reaches until. If
+// wait blocks until something changes, it's time to retry one of observe's calls, or the boot clock reaches until. If
 // until is 0, the caller has no time limit.
 func (r *runner) wait(ctx context.Context, until time.Duration) {
 	var due <-chan time.Time
 	until = earliest(until, r.inspectAt)
+	until = earliest(until, r.closedPorts.retryAt)
 	if until != 0 {
 		due = time.After(until - r.agent.cfg.Boottime())
 	}

@@ -22,7 +22,7 @@ type UpdateInstanceRequest struct {
 	Budget        Optional[int64]     `json:"budget_micro_usd,omitzero" change:"always" doc:"for an array, the max total cost of all tasks; null for no budget"`
 	MaxParallel   *int                `json:"max_parallel,omitempty" change:"always" minimum:"0" writeOnly:"true" doc:"for an array, the max concurrent tasks (the number after % in its indexes); 0 for no limit. Running tasks aren't stopped"`
 	WebUsers      *[]string           `json:"web_users,omitempty" change:"always" doc:"replaces the members who can open the web apps; an empty list clears them"`
-	PortAccess    map[string]string   `json:"port_access,omitempty" change:"start" writeOnly:"true" doc:"access level for each existing port, keyed by port name or number: owner or public (no login required)"`
+	PortAccess    map[string]string   `json:"port_access,omitempty" change:"always" writeOnly:"true" doc:"access level for each existing port, keyed by port name or number: owner or public (no login required). A port that was private when the run started opens at the next start"`
 	Spec
 	PolicyRequest
 }
@@ -208,9 +208,9 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	started.Preemptible = run.Preemptible
 	started.FailoverAfter = failoverAfter
 
-	// Hide any port changes from ChangesTo, because portAccessChanges reports them.
+	// Hide any port changes from ChangesTo. Only opening a port has to wait for the next start.
 	started.Spec.Ports = i.Spec.Ports
-	return append(started.ChangesTo(i), portAccessChanges(&run.Spec, &i.Spec)...)
+	return append(started.ChangesTo(i), portsToOpen(&run.Spec, &i.Spec)...)
 }
 
 // ResourcesInUse returns the resources of the instance's active run, or of its next run if none is active. The instance

@@ -41,6 +41,9 @@ type Assignment struct {
 	// AuthorizedKeys are the SSH keys of the instance's owner, in authorized_keys format. The container's SSH server
 	// reads them from a file.
 	AuthorizedKeys []string `json:"authorized_keys,omitempty"`
+	// ClosedPorts names the published ports in Spec that must let nobody in, because they now require a login. They
+	// keep their host ports, and open again when they leave the list.
+	ClosedPorts []string `json:"closed_ports,omitempty"`
 	// Warnings are written to a file that the container can read.
 	Warnings []Warning `json:"warnings,omitempty"`
 	// IsIdle is set if the cluster has recorded the run as idle.

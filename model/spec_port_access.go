@@ -3,12 +3,11 @@ package model
 import (
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Once an instance exists, the only thing that can change about its ports is whether they're public, meaning reachable
-// on the node's address without a login. Nodes publish ports when a container starts, so a change takes effect the next
-// time the instance starts.
+// on the node's address without a login. A port that's made private closes right away (see Assignment.ClosedPorts). But
+// nodes assign host ports when a container starts, so a port that was private at that time opens at the next start.
 
 // The values of UpdateInstanceRequest.PortAccess.
 const (
@@ -54,6 +53,19 @@ func (s *RunSpec) PublicPorts() (names []string) {
 	return names
 }
 
+// PublishedPorts returns the names of the ports for which the run gets a host port.
+func (r *Run) PublishedPorts() (names []string) {
+	if r.RequiresLogin {
+		return nil
+	}
+	for _, p := range r.Spec.Ports {
+		if p.IsPublished() {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // equalExceptAccess reports whether two lists of ports are equal, ignoring Publish.
 func equalExceptAccess(a, b []Port) bool {
 	return slices.EqualFunc(a, b, func(p, q Port) bool {
@@ -62,24 +74,14 @@ func equalExceptAccess(a, b []Port) bool {
 	})
 }
 
-// portAccessChanges returns a Change for each port that's public in only one of have and want. Each Change is in the
-// syntax of the --access flag, such as port:web=public.
-func portAccessChanges(have, want *RunSpec) (changes []Change) {
+// portsToOpen returns a Change for each port that's public in want, but not in have. Each Change is in the syntax of
+// the --access flag, such as port:web=public.
+func portsToOpen(have, want *RunSpec) (changes []Change) {
 	public := have.PublicPorts()
-	for _, p := range want.Ports {
-		wasPublic := slices.Contains(public, p.Name)
-		switch {
-		case wasPublic && !p.Publish:
-			changes = append(changes, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortOwner})
-		case !wasPublic && p.Publish:
-			changes = append(changes, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortPublic})
+	for _, name := range want.PublicPorts() {
+		if !slices.Contains(public, name) {
+			changes = append(changes, Change{Flag: "access", Item: "port:" + name + "=" + PortPublic})
 		}
 	}
 	return changes
-}
-
-// ClosedPort returns the name of the port that a change makes private, if any.
-func (c Change) ClosedPort() (name string, ok bool) {
-	name, ok = strings.CutSuffix(strings.TrimPrefix(c.Item, "port:"), "="+PortOwner)
-	return name, ok && c.Flag == "access"
 }

@@ -25,6 +25,11 @@ type Networks interface {
 	// invalid ID, port or gang.
 	Attach(ctx context.Context, spec NetworkSpec) (Attachment, error)
 
+	// SetClosedPorts closes an attachment's published ports that have the given host ports, and opens its others. A
+	// closed port refuses new connections, and passes no more data on established ones. The container isn't disturbed.
+	// It's idempotent, and returns ErrNotFound if the attachment doesn't exist.
+	SetClosedPorts(ctx context.Context, id string, hostPorts []int) error
+
 	// Detach removes an attachment's namespace, address, ports and rules. It's idempotent, and also works on incomplete
 	// attachments.
 	Detach(ctx context.Context, id string) error
@@ -113,6 +118,8 @@ type PublishedPort struct {
 	HostIP    string // the host address to listen on, such as 127.0.0.1
 	HostPort  int
 	Container int // the port in the container
+	// Closed is set if the port lets nobody in. The host port stays reserved for the attachment.
+	Closed bool `json:",omitempty"`
 }
 
 // Attachment holds what the container runtime needs to know about a container's network.

@@ -48,12 +48,12 @@ func (v View) CanReadCollected(by Caller, x model.Owned) bool {
 // CheckLogReader returns an error unless the caller can read an instance's log. It's stricter than CheckReader, because
 // a log that may contain login tokens is never shared.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
-	// A log may contain the login token of an app on a public port. A port that was removed from the instance stays
-	// open until the run restarts, so check the active run too.
+	// A log may contain the login token of an app on a public port. Check the active run too: a port that was made
+	// private stays open while its node is unreachable, and the same token works if the port is made public again.
 	run := v.Run(inst.Run)
-	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0
+	startedPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0
 
-	if inst.MayLogTokens() || stillPublic {
+	if inst.MayLogTokens() || startedPublic {
 		if err := v.CheckOwner(by, inst); err != nil {
 			return model.ErrorOf(err).
 				Advise("Logs from interactive instances and jobs with exposed ports can't be shared, since apps like Jupyter print login tokens")

@@ -10,8 +10,8 @@ import (
 // apps, and ports that are published on the node.
 
 // checkLogin rejects a change to a spec that makes a web app public or publishes a port, if the cluster requires a
-// login. An instance that already had such a setting can keep it, but the setting has no effect (see HasPublicWebApps
-// and model.Run.RequiresLogin).
+// login. An instance that already had such a setting can keep it, but the setting has no effect (see HasPublicWebApps,
+// ClosedPorts and model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, updated *model.RunSpec) error {
 	if !t.cluster().RequiresLogin {
 		return nil
@@ -41,16 +41,47 @@ func (v View) HasPublicWebApps(inst *model.Instance) bool {
 	return limitedShare == ""
 }
 
-// describePublishedPorts returns a notice that lists the instances whose active runs have published ports, or "" if
-// there are none.
-func (t runRules) describePublishedPorts() string {
-	isPublished := func(p model.Port) bool { return p.IsPublished() }
+// ClosedPorts returns the names of the ports that were published when a run was placed, and that its node must now keep
+// closed, because they've been made private or the cluster requires a login.
+func (v View) ClosedPorts(run *model.Run) []string {
+	names := run.PublishedPorts()
+	inst := v.Instance(run.Instance)
+	if inst == nil || v.Cluster().RequiresLogin {
+		return names
+	}
 
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(inst.Spec.Ports, func(p model.Port) bool { return p.Name == name && p.IsPublished() })
+	})
+}
+
+// OpenAddresses returns inst.Access without the ports that are closed (see ClosedPorts).
+func (v View) OpenAddresses(inst *model.Instance) []model.AccessInfo {
+	run := v.Run(inst.Run)
+	if run == nil {
+		return inst.Access
+	}
+
+	closed := v.ClosedPorts(run)
+	var open []model.AccessInfo
+	for _, address := range inst.Access {
+		if !slices.Contains(closed, address.Name) {
+			open = append(open, address)
+		}
+	}
+	return open
+}
+
+// describeUnreachablePorts returns a notice that lists the instances whose published ports can't be closed now, because
+// their node is unreachable. It returns "" if there are none.
+func (t runRules) describeUnreachablePorts() string {
 	var names []string
 	for run := range runs.Scan(t, "node") {
-		open := !run.RequiresLogin && slices.ContainsFunc(run.Spec.Ports, isPublished)
 		inst := instanceOfLatest(t, run)
-		if inst != nil && open && run.Phase.IsActive() {
+		if inst == nil || !run.Phase.IsActive() || len(run.PublishedPorts()) == 0 {
+			continue
+		}
+		if node := nodes.Get(t, "id", run.Node); node != nil && !node.Reachable {
 			names = append(names, t.workspace(inst.Workspace).Slug+"/"+inst.Name)
 		}
 	}
@@ -58,5 +89,5 @@ func (t runRules) describePublishedPorts() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "these instances keep their published ports until they restart: " + shortList(names)
+	return "these instances keep their published ports until their node is reachable again: " + shortList(names)
 }

@@ -122,9 +122,9 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		}
 	}
 
-	// A run's published ports stay reachable without a berth login, so list them for an admin who now requires one.
+	// Nodes close their published ports when they learn that a login is required, which an unreachable node can't.
 	if c.RequiresLogin != nil && updated.RequiresLogin {
-		t.result.Notice = t.runs.describePublishedPorts()
+		t.result.Notice = t.runs.describeUnreachablePorts()
 	}
 
 	// Turning the kill switch on stops the runs of every workspace.

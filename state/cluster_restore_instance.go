@@ -88,7 +88,7 @@ func (t restorer) keepPortsClosed(present View) {
 		}
 		t.instances.put(&merged)
 
-		// An active run's ports are open already, or else the restore has found that the run is over.
+		// An active run's node closes the ports (see ClosedPorts), or else the restore has found that the run is over.
 		if run := t.latestRun(&merged); run != nil && run.Phase == model.PhasePending && !merged.IsGang() {
 			closed := *run
 			closed.Spec.API = merged.Spec.API

@@ -71,7 +71,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 	}
 
 	if hasEndpoints(inst) {
-		for _, e := range allEndpoints(inst, expand) {
+		for _, e := range allEndpoints(v, inst, expand) {
 			e.WebAppURL = v.Gate.WebAppURL(ctx, v.View, inst, e.Name)
 			out.Endpoints = append(out.Endpoints, e)
 		}
@@ -111,13 +111,14 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 
 // allEndpoints returns an endpoint for each port of a running instance, starting with the published ports. expand
 // either fills in the secrets in a path or removes them.
-func allEndpoints(inst *model.Instance, expand func(path string) string) (endpoints []model.Endpoint) {
-	for _, info := range inst.Access {
+func allEndpoints(v *api.View, inst *model.Instance, expand func(path string) string) (endpoints []model.Endpoint) {
+	addresses := v.OpenAddresses(inst)
+	for _, info := range addresses {
 		endpoints = append(endpoints, endpointOf(inst, info, expand))
 	}
 
 	for _, port := range inst.Spec.Ports {
-		published := slices.ContainsFunc(inst.Access, func(a model.AccessInfo) bool { return a.Name == port.Name })
+		published := slices.ContainsFunc(addresses, func(a model.AccessInfo) bool { return a.Name == port.Name })
 		if published {
 			continue
 		}
@@ -135,14 +136,15 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (endpoi
 	return endpoints
 }
 
-// InstanceEndpoints returns an endpoint for each of an instance's ports, starting with those in inst.Access, in order.
-// The URLs include any secrets they need, so callers must call View.CheckOwner first.
+// InstanceEndpoints returns an endpoint for each of an instance's ports, starting with the open addresses, in the order
+// in which PresentInstance lists them. The URLs include any secrets they need, so callers must call View.CheckOwner
+// first.
 func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) ([]model.Endpoint, error) {
 	secrets, err := revealSecrets(ctx, v, inst)
 	if err != nil {
 		return nil, err
 	}
-	return allEndpoints(inst, withSecrets(secrets)), nil
+	return allEndpoints(v, inst, withSecrets(secrets)), nil
 }
 
 // revealSecrets is like openSecrets, but also writes an audit record. A secret such as a notebook's token lets its

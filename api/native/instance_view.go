@@ -28,6 +28,7 @@ func presentWithRanks(
 	v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance,
 ) *model.Instance {
 	out := *withoutContents(v, inst)
+	out.Access = v.OpenAddresses(&out)
 	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.IsService = inst.Spec.IsService()
 	out.After = state.DescribeDependencies(v.View, inst)
@@ -166,15 +167,16 @@ func addNextStart(v *api.View, inst *model.Instance) {
 
 // addPublicPorts adds the ports that are public in the active run or will be public in the next one.
 func addPublicPorts(v *api.View, inst *model.Instance) {
-	names := inst.Spec.PublicPorts()
-	if run := v.Run(inst.Run); run != nil && run.Phase.IsActive() {
-		names = append(names, run.Spec.PublicPorts()...)
+	if v.Cluster().RequiresLogin {
+		return
 	}
+
+	names := inst.Spec.PublicPorts()
 	if len(names) > 0 && v.CheckOwner(inst) != nil {
 		names = []string{"(hidden)"}
 	}
 	slices.Sort(names)
-	inst.PublicPorts = slices.Compact(names)
+	inst.PublicPorts = names
 }
 
 // addRemedy adds advice on how to restart an instance whose run hit a limit, such as the memory limit.

@@ -191,6 +191,9 @@ func lastChange(view state.View, run *model.Run) uint64 {
 	if inst := view.Instance(run.Instance); inst != nil {
 		index = max(index, inst.ModifyIndex)
 	}
+	if len(run.PublishedPorts()) > 0 {
+		index = max(index, view.Cluster().ModifyIndex) // the ports close if the cluster requires a login
+	}
 	return index
 }
 

@@ -49,6 +49,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	if run.RequiresLogin {
 		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
 	}
+	a.ClosedPorts = view.ClosedPorts(run)
 
 	// In a gang with a launcher, only rank 0 runs the command that the probe checks. The other ranks just serve SSH.
 	if run.ServesLauncher() {

@@ -122,3 +122,37 @@ func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) st
 	}
 	return n.applyRules(ctx, records)
 }
+
+// SetClosedPorts implements runtime.Networks.
+func (n *Networks) SetClosedPorts(ctx context.Context, id string, hostPorts []int) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	records, err := n.records()
+	if err != nil {
+		return err
+	}
+	r, known := records[id]
+	if !known {
+		return fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
+	}
+
+	ports := slices.Clone(r.Spec.Ports)
+	for i := range ports {
+		ports[i].Closed = slices.Contains(hostPorts, ports[i].HostPort)
+	}
+
+	var saveErr error
+	if !slices.Equal(ports, r.Spec.Ports) {
+		r.Spec.Ports = ports
+		records[id] = r
+		saveErr = n.saveRecord(r)
+	}
+
+	// Apply the rules even if the record is unchanged, since an earlier call may have failed here. And apply them if the
+	// record can't be saved, so that a full disk doesn't keep a port open.
+	if err := errors.Join(saveErr, n.applyRules(ctx, records)); err != nil {
+		return fmt.Errorf("network %s: update published ports: %w", id, err)
+	}
+	return nil
+}

@@ -27,6 +27,7 @@ type rules struct {
 	Uplinks, LANKinds     []string       // names and kinds of the interfaces that lead to other hosts
 	Published, Anywhere   []published    // ports published on one host address, and on all of them
 	Targets               []published    // Published and Anywhere combined
+	Closed                []published    // ports that are no longer forwarded, but may still have connections
 	CheckedMark           uint32         // the packet mark required by each container's tc filter (see gate.go)
 	CountsConnections     bool           // whether the kernel can limit a container's open connections
 	ConnectionRate        int            // new connections allowed per container per second
@@ -76,9 +77,12 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 		r := records[id]
 		for _, port := range r.Spec.Ports {
 			p := published{PublishedPort: port, Address: r.Address}
-			if isOnAllAddresses(port) {
+			switch {
+			case port.Closed:
+				data.Closed = append(data.Closed, p)
+			case isOnAllAddresses(port):
 				data.Anywhere = append(data.Anywhere, p)
-			} else {
+			default:
 				data.Published = append(data.Published, p)
 			}
 		}

@@ -248,6 +248,28 @@ func (f *FakeNetworks) write(spec runtime.NetworkSpec, address string) (runtime.
 	return a, nil
 }
 
+// SetClosedPorts implements runtime.Networks.
+func (f *FakeNetworks) SetClosedPorts(ctx context.Context, id string, hostPorts []int) error {
+	if err := f.enter(ctx, "SetClosedPorts"); err != nil {
+		return err
+	}
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	a, ok := f.attached[id]
+	if !ok {
+		return fmt.Errorf("network %s: %w", id, runtime.ErrNotFound)
+	}
+
+	a.spec.Ports = slices.Clone(a.spec.Ports) // callers of Attached may hold the old slice
+	for i, port := range a.spec.Ports {
+		a.spec.Ports[i].Closed = slices.Contains(hostPorts, port.HostPort)
+	}
+	f.attached[id] = a
+	return nil
+}
+
 // Detach implements runtime.Networks.
 func (f *FakeNetworks) Detach(ctx context.Context, id string) error {
 	if err := f.enter(ctx, "Detach"); err != nil {

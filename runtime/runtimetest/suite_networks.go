@@ -53,6 +53,7 @@ func NetworkSuite(t *testing.T, host NetworkHost) {
 		{"bad ports", (*networkSuite).badPorts},
 		{"port taken by a process", (*networkSuite).portTaken},
 		{"port taken by another", (*networkSuite).portOfAnother},
+		{"closed ports", (*networkSuite).closedPorts},
 		{"no address left", (*networkSuite).noAddress},
 		{"detach of nothing", (*networkSuite).detachNothing},
 		{"dial", (*networkSuite).dial},
@@ -215,6 +216,29 @@ func (s *networkSuite) portOfAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.attach(t, "two", local(31001, 80))
+}
+
+// closedPorts checks that closing a port leaves the attachment working, and keeps the host port reserved.
+func (s *networkSuite) closedPorts(t *testing.T) {
+	err := s.Networks.SetClosedPorts(t.Context(), "one", []int{31001})
+	wantError(t, "SetClosedPorts without an attachment", err, runtime.ErrNotFound)
+
+	a := s.attach(t, "one", local(31001, 80))
+	s.Serve(t, "one", a, 80)
+	for range 2 {
+		if err := s.Networks.SetClosedPorts(t.Context(), "one", []int{31001}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.refused(t, runtime.NetworkSpec{ID: "two", Ports: []runtime.PublishedPort{local(31001, 80)}}, runtime.ErrPortTaken)
+
+	conn, err := s.Networks.Dial(t.Context(), "one", 80)
+	if err != nil {
+		t.Fatalf("Dial behind a closed port: %v", err)
+	}
+	if err := conn.Close(); err != nil {
+		t.Error(err)
+	}
 }
 
 // noAddress uses up the subnet, and checks that Attach fails until an address is released.

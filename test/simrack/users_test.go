@@ -134,15 +134,15 @@ func TestRequireLogin(t *testing.T) {
 			bob.AwaitRunning("nb", attempt)
 			ids, err := root.Networks.List(t.Context())
 			r.Must(err)
-			if spec, _ := root.Networks.Attached(ids[0]); len(ids) != 1 || len(spec.Ports) != want {
-				t.Errorf("run %d has the networks %v and the ports %v, want %d ports", attempt, ids, spec.Ports, want)
+			if open := openPorts(t, root); len(ids) != 1 || len(open) != want {
+				t.Errorf("run %d has the networks %v and the open ports %v, want %d ports", attempt, ids, open, want)
 			}
 		}
 		bob.Berth(create("nb", "-p 8888/ssh --access port:6006=public")...)
 		wantPublished(1, 2)
-		if text := root.Berth("admin", "cluster", "set", "--require-login"); !strings.Contains(text, "default/nb") {
-			t.Errorf("the open ports aren't named: %s", text)
-		}
+		root.Berth("admin", "cluster", "set", "--require-login")
+		time.Sleep(time.Second)
+		wantPublished(1, 0)
 		wantRefusal(t, bob, "public ports are disabled", create("second", "--access port:6006=public")...)
 		wantRefusal(t, bob, "public web apps are disabled", create("second", "-p 8888 --access web=public")...)
 		wantRefusal(t, bob, "public web apps are disabled", "set", "nb", "--access", "web=public")

@@ -28,8 +28,9 @@ func instanceSetCommand(a *cli.App) *cobra.Command {
 kept, and the output shows when each change takes effect.
 
 A queued run gets all changes and keeps its position. For an active run, the name, time
-limits, priority, policies, --preemptible and web and results access change immediately.
-Port access, resources and everything else change at the next start.
+limits, priority, policies, --preemptible and web and results access change immediately,
+and a port that you make private closes. New public ports, resources and everything else
+take effect at the next start.
 
 Limitations:
   - Changes apply to all ranks of a gang or tasks of an array.
@@ -41,7 +42,7 @@ Limitations:
   berth set train --max-duration 12h
   berth set sweep --max-parallel 4
   berth set nb --name paper --access web=bob,carl
-  berth set nb --access port:8000=owner && berth restart nb
+  berth set nb --access port:8000=owner
   berth set train --access results=members --priority -10 --restart on-failure:3`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			change, err := flags.request(a)
@@ -161,7 +162,9 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 
 	if run != nil && run.Phase.IsActive() {
 		printImmediateChanges(a, c, inst)
-		printNextStartChanges(a, n, inst)
+		if later := nextStartText(inst); later != "" {
+			a.PrintLine("  at next start: %s", n.About(inst, later))
+		}
 	}
 	if c.Flags().Changed(accessKey) && isSharedService(inst) {
 		a.PrintLine("  %s", sharedServiceNote)
@@ -175,7 +178,9 @@ func printImmediateChanges(a *cli.App, c *cobra.Command, inst *model.Instance) {
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		deferred := slices.ContainsFunc(inst.NextStart, func(ch model.Change) bool { return ch.Flag == flag.Name })
 		if flag.Name == accessKey {
-			deferred = strings.HasPrefix(value, cli.AccessPort+":") // only access to a port needs a restart
+			// Of all changes to access, only opening a port can need a restart.
+			opensPort := strings.HasPrefix(value, cli.AccessPort+":") && strings.HasSuffix(value, "="+cli.WhoPublic)
+			deferred = deferred && opensPort
 		}
 		mayBeSecret := strings.HasPrefix(flag.Name, "env") // --env and --env-file
 		if !deferred && !mayBeSecret {
@@ -190,20 +195,6 @@ func printImmediateChanges(a *cli.App, c *cobra.Command, inst *model.Instance) {
 		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(immediate, ", "))
 	} else {
 		a.PrintLine("  applied now: %s", strings.Join(immediate, ", "))
-	}
-}
-
-// printNextStartChanges lists the changes that have to wait for inst's next start, and warns about each port that stays
-// public until then.
-func printNextStartChanges(a *cli.App, n *cli.NameResolver, inst *model.Instance) {
-	if later := nextStartText(inst); later != "" {
-		a.PrintLine("  at next start: %s", n.About(inst, later))
-	}
-	for _, change := range inst.NextStart {
-		if port, ok := change.ClosedPort(); ok {
-			warning := fmt.Sprintf("Port %s stays public until you run: berth restart %s", port, inst.JobName())
-			a.PrintLine("%s", n.About(inst, warning))
-		}
 	}
 }
 
