@@ -110,8 +110,7 @@ func (r *csvReader) readRows(in *bufio.Reader, keepLast bool) {
 	}
 }
 
-// addRow adds the numbers in a row. Other cells are ignored, including the empty ones that Lightning writes for the
-// metrics that it didn't log at that step.
+// addRow adds the numbers in a row. An empty cell is a null (see nulls.go), and other cells are ignored.
 func (r *csvReader) addRow(row []byte) {
 	numbers := record{entries: r.entries[:0]}
 	for _, name := range r.columns {
@@ -122,6 +121,7 @@ func (r *csvReader) addRow(row []byte) {
 		var cell []byte
 		cell, row = nextCell(row)
 		if len(cell) == 0 {
+			numbers.addNull(r.table, name)
 			continue
 		}
 		if v, ok := parseNumber(cell); ok {

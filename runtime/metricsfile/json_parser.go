@@ -161,10 +161,16 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	}
 
 	v, ok := p.parseScalar()
-	if ok && r != nil && !v.isNull() {
+	if !ok || r == nil {
+		return ok
+	}
+
+	if v.isNull() {
+		r.addNull(p.table, p.name)
+	} else {
 		r.add(p.table.find(p.name), key, v)
 	}
-	return ok
+	return true
 }
 
 // parseList parses a list, and ignores its contents unless keep is set. Each object in the list is a record. The list's
@@ -179,6 +185,7 @@ func (p *parser) parseList(depth int, keep bool) bool {
 	p.hasLists = p.hasLists || keep
 
 	var numbers *series // nil until the list's first number
+	nullsInRow := 0
 	for p.skipSpace() && depth <= maxDepth {
 		var ok bool
 		switch c := p.text[p.at]; {
@@ -191,6 +198,18 @@ func (p *parser) parseList(depth int, keep bool) bool {
 			v, ok = p.parseScalar()
 			if ok && v.isNumber {
 				numbers = p.table.addToList(numbers, p.name, v)
+			}
+
+			// The series may not exist yet, so the list counts the nulls for it.
+			switch {
+			case v.isNull():
+				nullsInRow++
+				if ok && numbers != nil {
+					numbers.nulls.add(position{})
+				}
+			case v.isNumber && numbers != nil:
+				numbers.nulls.expected = nullsInRow
+				nullsInRow = 0
 			}
 		}
 		if !ok {

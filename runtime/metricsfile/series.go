@@ -19,11 +19,13 @@ const maxValuesPerStep = 2
 // the numbers for drawing a curve. The curve's x axis is another key, such as "step", or else each number's position.
 type series struct {
 	name   string
+	index  int  // its place in table.all
 	isAxis bool // whether the key measures progress, like "step"; such a key has no curve of its own
 	last   value
 	count  float64 // numbers seen so far, plus an estimate for the unread parts of the file
 	points []point
 	passes passes
+	nulls  nulls
 
 	// axis is the key to use as the x axis. It's empty unless every number was logged with the same axis key, and that
 	// key's value never decreased.
@@ -41,6 +43,7 @@ func (s *series) add(v value, at position) {
 	axis := at.axis
 	step := at.step
 
+	s.endNulls(at)
 	s.last = v
 	if !v.isNumber {
 		// Copy the text, because the reader reuses its buffer. Keep one byte more than the limit, so that

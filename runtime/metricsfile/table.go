@@ -17,6 +17,10 @@ type table struct {
 	byName     map[string]*series
 	all        []*series // in order of first appearance
 	incomplete bool      // whether a metric was left out because its name was too long or the table was full
+
+	// sparseRecords counts the records with nulls. A key has no series until its first value, so this stands in for
+	// the number of nulls before that.
+	sparseRecords int
 }
 
 func newTable() *table { return &table{byName: map[string]*series{}} }
@@ -44,7 +48,8 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
 // record holds values that were logged together.
 type record struct {
-	entries []entry
+	entries  []entry
+	hasNulls bool
 	position
 }
 
@@ -80,6 +85,15 @@ func (r *record) add(s *series, key []byte, v value) {
 	}
 }
 
+// addNull adds a null for the named series, which is only kept if the series has had a number.
+func (r *record) addNull(t *table, name []byte) {
+	r.hasNulls = true
+	s := t.byName[string(name)]
+	if s != nil && s.last.isNumber && !s.isAxis && s.name != foldKey {
+		r.add(s, nil, value{})
+	}
+}
+
 // find returns the named series, creating it if needed. It returns nil if the name is empty or too long, or if the
 // table is full.
 func (t *table) find(name []byte) *series {
@@ -94,7 +108,7 @@ func (t *table) find(name []byte) *series {
 		return nil
 	}
 
-	s := &series{name: string(name)}
+	s := &series{name: string(name), index: len(t.all), nulls: nulls{count: t.sparseRecords}}
 	t.byName[s.name] = s
 	t.all = append(t.all, s)
 	return s
@@ -111,8 +125,11 @@ func (t *table) hasSpaceFor(name []byte) bool {
 
 func (t *table) add(r *record) {
 	for _, e := range r.entries {
-		e.series.add(e.value, r.position)
+		if !e.value.isNull() {
+			e.series.add(e.value, r.position)
+		}
 	}
+	t.addNulls(r)
 }
 
 // addToList adds one element of a list such as "loss": [0.9, 0.5], and returns its series. Pass nil as s for the first
@@ -123,7 +140,7 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 		if s == nil {
 			return nil
 		}
-		*s = series{name: s.name, points: s.points[:0]} // a list replaces the earlier values of its key
+		*s = series{name: s.name, index: s.index, points: s.points[:0]} // a list replaces the earlier values of its key
 	}
 	s.add(v, position{}) // list elements have no axis key, so they're plotted by position
 	return s
@@ -146,6 +163,7 @@ func (t *table) contents() contents {
 func (t *table) metrics() (metrics []jobmetrics.Metric) {
 	curves := 0
 	for _, s := range t.all {
+		s.addOverdueNaN()
 		if s.hasCurve() {
 			curves++
 		}

@@ -35,3 +35,26 @@ func TestSweepIsNotRankedByItsLastFold(t *testing.T) {
 		anna.want("job metrics grid --sort run1/loss", "grid_1.*grid_0.*grid_2")
 	})
 }
+
+// logsLosses has the program "losses", which logs each of its slash-separated values at a step of its own.
+var logsLosses = map[string]Program{"losses": func(_ context.Context, spec runtime.Spec) int {
+	var log strings.Builder
+	for step, loss := range strings.Split(spec.Args[1], "/") {
+		fmt.Fprintf(&log, "{\"step\":%d,\"val_loss\":%s}\n", step, loss)
+	}
+	if err := writeResult(HostPath(spec, runtime.ResultsPath), "metrics.jsonl="+log.String()); err != nil {
+		return 1
+	}
+	return 0
+}}
+
+func TestSweepIsNotRankedByAValueBeforeNull(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: logsLosses}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "true")
+
+		// The first task diverged. The last one measures at every other step.
+		anna.do("run grid --sweep v=0.2/null,0.9/0.4,null/0.5/null/0.3/null --image " + Image + " -- losses {v}")
+		anna.want("job metrics grid --sort val_loss", `grid_2[^\n]* 0.3\ngrid_1[^\n]* 0.4\ngrid_0[^\n]* NaN`)
+	})
+}
