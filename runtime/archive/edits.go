@@ -10,6 +10,7 @@ import (
 // A copy into a container must not destroy work that was done there. But people also copy the same file in again and
 // again, and a backup each time would fill the volume. So each unpacked file gets a stamp, an extended attribute with
 // its size and modification time. A file that no longer matches its stamp, or has none, was written in the container.
+// A file from another container also has its origin in its stamp (see origin.go).
 
 // maxNamedBackups limits how many backups a notice names.
 const maxNamedBackups = 5
@@ -33,7 +34,7 @@ func UnpackInContainer(r io.Reader, dir string) (notice string, err error) {
 		return "", err
 	}
 
-	notice = "Replaced files that were changed in the instance; its versions are now " + strings.Join(edits.named, ", ")
+	notice = "Replaced files that came from elsewhere or were changed in the instance; its versions are now " + strings.Join(edits.named, ", ")
 	if more := edits.count - len(edits.named); more > 0 {
 		notice += fmt.Sprintf(" and %d more", more)
 	}
@@ -48,7 +49,7 @@ func (u *unpacker) createKeepingEdits(name string, entry *tar.Header) error {
 	}
 
 	existing, err := u.root.Lstat(name)
-	if err != nil || !isFileOrSymlink(existing) || hasStamp(u.root, name, existing) {
+	if err != nil || !isFileOrSymlink(existing) || hasStamp(u.root, name, existing, entry.PAXRecords[originRecord]) {
 		return create()
 	}
 

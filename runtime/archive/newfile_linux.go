@@ -38,7 +38,7 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		return err
 	}
 	if u.edits != nil {
-		stamp(f)
+		stamp(f, entry.PAXRecords[originRecord])
 	}
 
 	// link gives the unnamed file a name in dir. It can't overwrite an existing file.
@@ -62,15 +62,23 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 // stampAttribute is the extended attribute that holds a file's stamp (see edits.go).
 const stampAttribute = "user.berth.copied"
 
-// stamp records a new file's size and modification time. A failure only costs an unnecessary backup later.
-func stamp(f *os.File) {
+// stamp records a new file's size and modification time, and its origin if it's from another container. A failure only
+// costs an unnecessary backup later.
+func stamp(f *os.File, origin string) {
 	if info, err := f.Stat(); err == nil {
-		_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, []byte(ResultVersion(info)), 0)
+		_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, []byte(stampText(info, origin)), 0)
 	}
 }
 
-// hasStamp reports whether a file is unchanged since it was stamped.
-func hasStamp(root *os.Root, name string, info fs.FileInfo) bool {
+func stampText(info fs.FileInfo, origin string) string {
+	if origin == "" {
+		return ResultVersion(info)
+	}
+	return ResultVersion(info) + " " + origin
+}
+
+// hasStamp reports whether a file is unchanged since it was stamped, and came from origin or from the user's machine.
+func hasStamp(root *os.Root, name string, info fs.FileInfo, origin string) bool {
 	if !info.Mode().IsRegular() {
 		return false
 	}
@@ -80,10 +88,10 @@ func hasStamp(root *os.Root, name string, info fs.FileInfo) bool {
 	}
 	defer func() { _ = f.Close() }() // nothing was written
 
-	want := ResultVersion(info)
+	want := stampText(info, origin)
 	got := make([]byte, len(want))
 	n, err := unix.Fgetxattr(int(f.Fd()), stampAttribute, got)
-	return err == nil && string(got[:n]) == want
+	return err == nil && (string(got[:n]) == want || string(got[:n]) == ResultVersion(info))
 }
 
 // setTime sets the access and modification times of an open file.

@@ -15,4 +15,4 @@ func (u *unpacker) addFile(name string, entry *tar.Header) error {
 }
 
 // hasStamp reports false, because only files in containers have stamps (see edits.go).
-func hasStamp(*os.Root, string, fs.FileInfo) bool { return false }
+func hasStamp(*os.Root, string, fs.FileInfo, string) bool { return false }

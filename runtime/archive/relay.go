@@ -36,7 +36,7 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 			u.Skip(entry, reason)
 			return nil
 		}
-		return u.writeEntry(out, path.Join(u.Name, relPath), entry)
+		return u.writeEntry(out, relPath, entry)
 	}
 
 	// The archive starts with the file or directory being copied. top is nil if the archive is empty.
@@ -55,15 +55,18 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 	return u.forEachEntry(relay)
 }
 
-// writeEntry writes the archive's current entry and its content to out, under a new name.
-func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) error {
+// writeEntry writes the archive's current entry and its content to out, as relPath below u.Name.
+func (u *unpacker) writeEntry(out *tar.Writer, relPath string, entry *tar.Header) error {
 	header := &tar.Header{
 		Typeflag: entry.Typeflag,
-		Name:     name,
+		Name:     path.Join(u.Name, relPath),
 		Linkname: entry.Linkname,
 		Size:     entry.Size,
 		ModTime:  entry.ModTime,
 		Mode:     int64(entry.FileInfo().Mode().Perm()),
+	}
+	if u.Origin != "" && entry.Typeflag == tar.TypeReg {
+		header.PAXRecords = map[string]string{originRecord: originHash(u.Origin, relPath)}
 	}
 
 	if err := out.WriteHeader(header); err != nil {

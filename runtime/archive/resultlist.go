@@ -49,6 +49,10 @@ type ResultList struct {
 	// isPlainCopy is set for a download that isn't a job's results. Uploads include its files, so the list only gets
 	// those that replace others. The next copy then knows that they need no backup, and most copies leave no list.
 	isPlainCopy bool
+
+	// origin is what's being downloaded (see Options.Origin). It's the directory, unless isSingleFile is set.
+	origin       string
+	isSingleFile bool
 }
 
 // OpenResultList loads the directory's list, or starts a new one. When a download replaces a file that the user wrote
@@ -98,6 +102,10 @@ func (l *ResultList) add(name string, create func() error) error {
 	// but doesn't count as one, because it holds the user's content.
 	listed, current := l.files[name], ResultVersion(existing)
 	isBackup := backupSuffix.MatchString(name)
+	unchanged := listed == current || listed == replacedMark+current
+	if unchanged && replacesFile && !isBackup && l.listedOrigin(name) != l.newOrigin(name) {
+		return l.replaceOtherDownload(name, create)
+	}
 	if listed == current && !isBackup {
 		if l.isPlainCopy {
 			return l.createAndRecord(name, replacedMark, create)
@@ -125,7 +133,24 @@ func (l *ResultList) createAndRecord(name, prefix string, create func() error) e
 		return err
 	}
 	l.record(name, prefix)
+	l.recordOrigin(name)
 	return nil
+}
+
+// replaceOtherDownload backs up a file that was downloaded from somewhere else, and calls create to replace it. It
+// deletes the backup if the content didn't change.
+func (l *ResultList) replaceOtherDownload(name string, create func() error) error {
+	prefix := ""
+	if l.isPlainCopy || strings.HasPrefix(l.files[name], replacedMark) {
+		prefix = replacedMark
+	}
+
+	backup, err := replaceWithBackup(l.root, name, func() error { return l.createAndRecord(name, prefix, create) })
+	if backup != "" {
+		l.record(backup, "")
+		l.onBackup(name, backup)
+	}
+	return err
 }
 
 // replaceUsersFile backs up a file and calls create to replace it. It deletes the backup if the content didn't change.
@@ -136,6 +161,7 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 	}
 
 	l.record(name, replacedMark)
+	l.recordOrigin(name)
 	// List the backup so that uploads skip it. An ignore rule that matches name wouldn't match the backup.
 	l.record(backup, "")
 	l.onBackup(name, backup)

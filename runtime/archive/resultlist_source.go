@@ -31,14 +31,64 @@ var backupSuffix = regexp.MustCompile(`\.~\d+~$`)
 // from another source, Claim moves them to a new subdirectory and returns its name. The user's files stay in place.
 func (l *ResultList) Claim(source string) (movedTo string, err error) {
 	if earlier := l.files[sourceKey]; earlier != "" && earlier != source {
-		movedTo, err = l.setAside()
+		movedTo, err = l.setAside(nil)
 		if err != nil {
 			return "", fmt.Errorf("move the earlier results: %w", err)
 		}
 	}
 
 	l.files[sourceKey] = source
+	l.origin = source
 	return movedTo, nil
+}
+
+// SetAsideFormer moves the results that were downloaded from the list's source, but that the source no longer has, to
+// a new subdirectory. current holds the paths in a complete download. It returns the subdirectory's name, if any, and
+// the former results that stay in place because the user edited them or had a file of that name.
+func (l *ResultList) SetAsideFormer(current map[string]bool) (movedTo string, kept []string, err error) {
+	former := map[string]bool{}
+	for name, version := range l.files {
+		fromSource := fs.ValidPath(name) && l.files[originKeyPrefix+name] == "" && !backupSuffix.MatchString(name)
+		if !fromSource || current[name] || name == "." || version == nestedVersion {
+			continue
+		}
+
+		info, err := l.root.Lstat(name)
+		switch {
+		case err != nil: // the user has deleted it
+		case version == ResultVersion(info):
+			former[name] = true
+		default:
+			kept = append(kept, name)
+		}
+	}
+	slices.Sort(kept)
+
+	if len(former) == 0 {
+		return "", kept, nil
+	}
+	movedTo, err = l.setAside(former)
+	return movedTo, kept, err
+}
+
+// SetAsideFormerNested is like SetAsideFormer for the subdirectories from AddNested, such as that of a deleted task.
+func (l *ResultList) SetAsideFormerNested(current map[string]bool) (movedTo string, err error) {
+	former := map[string]bool{}
+	for name, version := range l.files {
+		if version != nestedVersion || current[name] {
+			continue
+		}
+
+		// Without a source, the subdirectory never had results, or they've been moved already.
+		nested := LoadManifest(l.root, path.Join(name, ResultListName))
+		if nested[sourceKey] != "" {
+			former[name] = true
+		}
+	}
+	if len(former) == 0 {
+		return "", nil
+	}
+	return l.setAside(former)
 }
 
 // AddNested records that a subdirectory will hold results from the same source, with its own list.
@@ -48,7 +98,8 @@ func (l *ResultList) AddNested(name string) {
 }
 
 // setAside moves the listed results to a new subdirectory and returns its name, or "" if there was nothing to move.
-func (l *ResultList) setAside() (string, error) {
+// If only isn't nil, it selects the entries to move.
+func (l *ResultList) setAside(only map[string]bool) (string, error) {
 	for n := 1; ; n++ {
 		dir := fmt.Sprintf("previous.~%d~", n)
 		err := l.root.Mkdir(dir, fs.ModePerm)
@@ -59,7 +110,7 @@ func (l *ResultList) setAside() (string, error) {
 			return "", err
 		}
 
-		if err := moveResults(l.root, ".", dir); err != nil {
+		if err := moveResults(l.root, ".", dir, only); err != nil {
 			return "", err
 		}
 		l.files = LoadManifest(l.root, ResultListName)
@@ -73,12 +124,18 @@ func (l *ResultList) setAside() (string, error) {
 }
 
 // moveResults moves the listed, unchanged results from one directory to another, and writes a list for them there. If
-// it's interrupted, the remaining results are still listed, so the next download moves them.
-func moveResults(root *os.Root, from, to string) error {
+// it's interrupted, the remaining results are still listed, so the next download moves them. If only isn't nil,
+// the entries that aren't in it are left as they are.
+func moveResults(root *os.Root, from, to string, only map[string]bool) error {
 	listed := LoadManifest(root, path.Join(from, ResultListName))
 	moving := Manifest{}
 	staying := Manifest{}
 	for name, version := range listed {
+		if only != nil && !only[name] {
+			staying[name] = version
+			continue
+		}
+
 		info, err := root.Lstat(path.Join(from, name))
 		switch {
 		case err != nil || name == "." || !fs.ValidPath(name):
@@ -129,7 +186,7 @@ func moveResults(root *os.Root, from, to string) error {
 func moveResult(root *os.Root, from, to, version string) error {
 	switch version {
 	case nestedVersion:
-		if err := moveResults(root, from, to); err != nil {
+		if err := moveResults(root, from, to, nil); err != nil {
 			return err
 		}
 	case dirVersion:

@@ -40,6 +40,9 @@ type Options struct {
 	// results from a different source, Unpack first moves them to a subdirectory and calls OnSetAside with its name.
 	Source     string
 	OnSetAside func(dir string)
+	// Origin identifies the file or directory that's being copied, as a path with slashes that starts with an ID. An
+	// earlier copy is only replaced without a backup if it has the same origin. Source, if set, takes its place.
+	Origin string
 	// Exclude, if set, reports whether to leave out an entry, given its path relative to the copy. It isn't called for
 	// the copy itself, whose name the caller chose.
 	Exclude func(name string, entry *tar.Header) bool
@@ -115,6 +118,8 @@ type unpacker struct {
 	ahead   *tar.Header // the next entry, if finalSize has already read it
 	stats   Stats
 
+	isSingleFile bool // whether the copy is a file, and not a directory
+
 	// dir is the directory of the last regular file, which is kept open for the next one. It's only used on Linux.
 	dir     *os.File
 	dirName string
@@ -137,6 +142,7 @@ func (u *unpacker) addCopy() error {
 	}
 
 	if top.Typeflag == tar.TypeReg {
+		u.isSingleFile = true
 		if err := u.listResults(func() error { return u.add(u.Name, top) }); err != nil {
 			return err
 		}
@@ -188,6 +194,8 @@ func (u *unpacker) listResults(addEntries func() error) error {
 
 	u.results = OpenResultList(u.root, u.OnBackup)
 	u.results.isPlainCopy = !u.IsResult
+	u.results.origin = u.Origin
+	u.results.isSingleFile = u.isSingleFile
 	unpackErr := addEntries()
 
 	// Save the list even after an error, so that it covers the files that did arrive.

@@ -37,8 +37,11 @@ func TestCopyKeepsLocalEdits(t *testing.T) {
 		anna.want("cp box:model.py DIR/model.py", `"model.py.~2~"`)
 		anna.want("run next"+runCheckout, "model.py.~1~, model.py.~2~\nUploaded 2 files ")
 
-		// A file that nobody has touched since the last copy needs no backup.
-		anna.want("cp box:data.py DIR/model.py", "^Copied")
+		// A file that nobody has touched since the last copy of the same file needs no backup.
+		anna.shell("echo newer >../model.py")
+		anna.want("cp DIR/../model.py box:", "^Copied")
+		anna.want("cp box:model.py DIR/model.py", "^Copied")
+		anna.shell("grep -qx newer model.py")
 		anna.wantFiles(".", "data.py model.py model.py.~1~ model.py.~2~")
 	})
 }

@@ -51,7 +51,9 @@ Archives from a container aren't sanitized, so don't extract them as root.
 
 Good to know:
   - An existing file is replaced only after the new one is fully copied. If it has other
-    content that was written or edited at the destination, it's kept as NAME.~1~.
+    content that was written or edited at the destination, or came from another path
+    in an instance, it's kept as NAME.~1~.
+  - If two sources would get the same name, nothing is copied.
   - Files copied into a container belong to the container's user.
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.
@@ -85,6 +87,13 @@ Good to know:
 					return err
 				}
 			}
+			sources, err = checkDistinctNames(c.Context(), a, cl, sources)
+			if err != nil {
+				return err
+			}
+			if len(typedSources) > 1 { // the destination must be a directory
+				to.path = strings.TrimSuffix(to.path, "/") + "/"
+			}
 			return copyAll(c.Context(), a, cl, sources, to)
 		}),
 	}
@@ -96,9 +105,6 @@ Good to know:
 
 // copyAll copies sources to a destination. The sources must be either all local or all in instances.
 func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copySource, to copyPath) error {
-	if len(sources) > 1 { // the destination must be a directory
-		to.path = strings.TrimSuffix(to.path, "/") + "/"
-	}
 	if sources[0].isLocal() {
 		return copyToInstance(ctx, a, cl, sources, to)
 	}
@@ -293,7 +299,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 		return download(a.Stdout)
 	}
 
-	options := downloadOptions{allFiles: from.allFiles, isResult: isResult}
+	options := downloadOptions{allFiles: from.allFiles, isResult: isResult, origin: copyOrigin(ctx, cl, from)}
 	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
 		options.isResult = true // many jobs write their output outside the results directory
 		if path.Clean(from.path) == process.ResultsPath {
@@ -389,7 +395,7 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 	}
 
 	t := newTransfer(a)
-	options := archive.Options{Name: name, Skip: t.skip}
+	options := archive.Options{Name: name, Skip: t.skip, Origin: copyOrigin(ctx, cl, from)}
 	if !from.allFiles {
 		options.Exclude = t.excludeProtected
 	}

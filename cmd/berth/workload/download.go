@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -28,6 +29,8 @@ type downloadOptions struct {
 	// source is the ID of the volume or job whose complete results are being downloaded. It's used to keep results from
 	// different sources apart. It's empty when only some of the results are copied.
 	source string
+	// origin identifies what's being copied, if source doesn't. See archive.Options.Origin.
+	origin string
 }
 
 func addAllFilesFlag(c *cobra.Command, allFiles *bool) {
@@ -51,13 +54,11 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 		OnBackup: t.noteBackup,
 		IsResult: o.isResult,
 		Source:   o.source,
+		Origin:   o.origin,
 		OnSetAside: func(movedTo string) {
 			t.progress.Clear()
 			noteSetAside(a, filepath.Join(destination, movedTo))
 		},
-	}
-	if !o.allFiles {
-		options.Exclude = t.excludeProtected
 	}
 
 	// Somebody who asks for all of a job's results has to learn if any are missing, even if it's just a link to a model.
@@ -67,6 +68,14 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 			t.skip(entry, reason)
 			t.fileIncomplete = t.fileIncomplete || !isLinkToCache(entry)
 		}
+	}
+
+	current := map[string]bool{} // the paths of all results, including those that are skipped
+	options.Exclude = func(name string, entry *tar.Header) bool {
+		if wantsAll {
+			current[name] = true
+		}
+		return !o.allFiles && t.excludeProtected(name, entry)
 	}
 
 	unpacked := false
@@ -85,7 +94,39 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	if err != nil {
 		return incompleteError{err}
 	}
+	if wantsAll {
+		if err := setAsideFormerResults(a, destination, o.source, current); err != nil {
+			return err
+		}
+	}
 	return skipErr
+}
+
+// setAsideFormerResults moves the files that an earlier download put in dir, and that are no longer results of source,
+// so that nobody takes them for the new ones. current holds the paths of all of its results.
+func setAsideFormerResults(a *cli.App, dir, source string, current map[string]bool) error {
+	if _, err := os.Stat(a.Env.Path(filepath.Join(dir, archive.ResultListName))); err != nil {
+		return nil //nolint:nilerr // without a list, there are no earlier results
+	}
+
+	return claimResultsDir(a, dir, source, func(list *archive.ResultList) error {
+		movedTo, kept, err := list.SetAsideFormer(current)
+		if err != nil {
+			return fmt.Errorf("move the files that are no longer results: %w", err)
+		}
+		if movedTo != "" {
+			noteFormerResults(a, filepath.Join(dir, movedTo))
+		}
+		if len(kept) > 0 {
+			a.PrintNote("No longer results, but left in %s because you edited them or had files with those names: %s",
+				dir, summarizeNames(kept))
+		}
+		return nil
+	})
+}
+
+func noteFormerResults(a *cli.App, dir string) {
+	a.PrintNote("Moved files that are no longer results to %s", dir)
 }
 
 // isLinkToCache reports whether an entry is a symlink into a cache, such as the one that W&B makes to its debug log.

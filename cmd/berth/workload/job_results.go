@@ -37,7 +37,7 @@ downloaded the others.
 This works for running and finished jobs, and for deleted jobs whose volume still exists.
 Later uploads skip the downloaded files. If a result replaces a file that you wrote or
 edited, yours is kept as FILE.~1~. If DIRECTORY has another job's results, they move to its
-subdirectory previous.~1~ first.
+subdirectory previous.~1~ first. So do earlier downloads that the job no longer has.
 
 Files that your tools act on, such as .git, .gitignore, .berthignore, berth.yaml, .vscode,
 .idea and .envrc, are skipped unless you add --all-files. With - as DIRECTORY, you get a

@@ -54,6 +54,7 @@ func fetchAllPartResults(
 
 	copied := 0
 	failed := 0
+	current := map[string]bool{} // the subdirectories of the parts that have results
 	for i := range parts {
 		if ctx.Err() != nil {
 			break
@@ -66,16 +67,24 @@ func fetchAllPartResults(
 		switch {
 		case err == nil:
 			copied++
+			current[parts[i].PartNumber()] = true
 		case model.CodeOf(err) == model.CodeNotFound && !expected[parts[i].ID]:
 			// The part wrote nothing, so its volume was deleted.
 		default:
 			failed++
+			current[parts[i].PartNumber()] = true
 			a.PrintNote("%s: %s", parts[i].Name, cli.ErrorText(err))
 			if failed == 1 { // the parts tend to have the same problem
 				for _, line := range message.Of(err).AdviceLines() {
 					a.PrintNote("%s", line)
 				}
 			}
+		}
+	}
+
+	if ctx.Err() == nil {
+		if err := setAsideFormerParts(a, to, job, current); err != nil {
+			return err
 		}
 	}
 
@@ -95,6 +104,21 @@ func fetchAllPartResults(
 	}
 	a.PrintNote("Results are kept %s", jobRetentionText(job))
 	return ctx.Err()
+}
+
+// setAsideFormerParts moves the earlier downloads of the parts that have since been deleted, or have run again and left
+// no results. current holds the names of the other parts' subdirectories.
+func setAsideFormerParts(a *cli.App, dir string, job *model.Instance, current map[string]bool) error {
+	return claimResultsDir(a, dir, job.ID, func(list *archive.ResultList) error {
+		movedTo, err := list.SetAsideFormerNested(current)
+		if err != nil {
+			return fmt.Errorf("move the files that are no longer results: %w", err)
+		}
+		if movedTo != "" {
+			noteFormerResults(a, filepath.Join(dir, movedTo))
+		}
+		return nil
+	})
 }
 
 // listContainers returns the parts of job that have a container, along with their metrics. Those are an array's tasks,
