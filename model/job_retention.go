@@ -81,6 +81,6 @@ const MaxPrunedJobs = 500
 
 // PruneRequest deletes finished jobs right away, as if their retention had ended.
 type PruneRequest struct {
-	Jobs    []string  `json:"jobs" doc:"job, gang or array IDs (max 500). Nothing is deleted if any of them is unfinished or has keep set"`
+	Jobs    []string  `json:"jobs" doc:"job, gang or array IDs (max 500). Nothing is deleted if any of them is unfinished, has keep set, or has results that an unfinished job needs"`
 	EndedBy time.Time `json:"ended_by,omitzero" doc:"cutoff time; if any of the jobs finished later (e.g. after a rerun), nothing is deleted"`
 }

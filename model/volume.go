@@ -63,6 +63,8 @@ type Volume struct {
 	// RestoredFrom is the ID of the backup that the volume's files were restored from.
 	RestoredFrom     string    `json:"-" cbor:"27,keyasint,omitempty"`
 	BackupsKeptUntil time.Time `json:"backups_kept_until,omitzero" cbor:"720,keyasint,omitzero" doc:"time until which backups are kept, even if the volume is deleted first"`
+	// KeptUntil is set if a user has kept the volume for a limited time. Keeping it for good sets Policy to "retain".
+	KeptUntil time.Time `json:"kept_until,omitzero" cbor:"28,keyasint,omitzero" since:"2" doc:"time until which a user has protected the detached volume from pruning"`
 
 	// The remaining fields aren't stored. The API fills them in for responses.
 	BackupFailure     *TransferFailure `json:"backup_failure,omitempty" cbor:"-"`

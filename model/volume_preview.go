@@ -5,9 +5,9 @@ import "time"
 // DeletionRequest describes changes to a workspace whose effects a DeletionPreview shows.
 type DeletionRequest struct {
 	Instances     []string   `json:"instances,omitempty" doc:"IDs of instances, jobs or array tasks to delete"`
-	PruneJobs     []string   `json:"prune_jobs,omitempty" doc:"IDs of finished jobs to prune"`
+	PruneJobs     []string   `json:"prune_jobs,omitempty" doc:"IDs of finished jobs to prune; those that are kept or whose results are needed are listed in skipped"`
 	Volumes       []string   `json:"volumes,omitempty" doc:"IDs or names of detached volumes to delete"`
-	PruneVolumes  bool       `json:"prune_volumes,omitempty" doc:"delete all detached volumes that the caller can delete, except those awaiting their node"`
+	PruneVolumes  bool       `json:"prune_volumes,omitempty" doc:"delete all detached volumes that the caller can delete, except those that are kept, hold an existing job's results or await their node"`
 	Retention     *Retention `json:"data_retention,omitempty" doc:"new retention period"`
 	KeepsJobFiles *bool      `json:"keeps_job_files,omitempty" doc:"as when updating the workspace"`
 	Workspace     bool       `json:"workspace,omitempty" doc:"delete the workspace"`
@@ -22,6 +22,16 @@ type DeletionPreview struct {
 
 	PrunedVolumes  []string `json:"pruned_volumes,omitempty" doc:"IDs of the volumes that prune_volumes selects"`
 	SkippedVolumes int      `json:"skipped_volumes,omitempty" doc:"number of other users' volumes that prune_volumes skips"`
+
+	Skipped    []DeletionNote `json:"skipped,omitempty" doc:"the caller's jobs and volumes that pruning leaves alone, and why"`
+	Dependents []DeletionNote `json:"dependents,omitempty" doc:"unfinished jobs and instances that need the results of the jobs to delete"`
+}
+
+// DeletionNote says something about an instance, job or volume that a change wouldn't delete.
+type DeletionNote struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Message string `json:"message"`
 }
 
 // Deletion is the files of one instance or job, or a single volume or cache.

@@ -57,16 +57,22 @@ func (t restorer) mergeVolume(old, current *model.Volume) {
 
 	// The snapshot would delete the volume along with its job, or earlier than the present state would.
 	snapshotDeletesSooner := old.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, old.PurgeAt)
-	if !snapshotDeletesSooner {
+	keptSince := current.KeptUntil.After(old.KeptUntil)
+	if !snapshotDeletesSooner && !keptSince {
 		return
 	}
 
 	merged := *old
-	merged.Policy = current.Policy
-	merged.PurgeAt = current.PurgeAt
 	merged.Job = ""
-	if merged.PurgeAt.IsZero() {
-		merged.Policy = "retain"
+	if keptSince {
+		merged.KeptUntil = current.KeptUntil
+	}
+	if snapshotDeletesSooner {
+		merged.Policy = current.Policy
+		merged.PurgeAt = current.PurgeAt
+		if merged.PurgeAt.IsZero() {
+			merged.Policy = "retain"
+		}
 	}
 	t.volumes.put(&merged)
 }

@@ -29,10 +29,13 @@ var unauditedFields = map[string]string{
 	"CreateInstance.HasLauncher":        "doesn't change who has access",
 	"CreateWorkspace.AdjustSlug":        "doesn't change what is created",
 	"DeleteWorkspace.Idle":              "a precondition",
+	"KeepVolume.Protects":               "always set, to choose the current rule",
+	"PruneJobs.SparesInputs":            "always set, to choose the current rule",
 	"RestoreSnapshot.KeepsPortsClosed":  "always set, to choose the current rule",
 	"SetMember.New":                     "the old role is none",
 	"SetMember.NewLogin":                "a precondition",
 	"SetProviderRole.OnlyDemotes":       "a precondition",
+	"StartInstance.KeepsResults":        "follows from fresh_volume",
 	"UpdateWorkspace.NominalLimit":      "the spending limit as a compatible API words it",
 	"UpdateInstance.Impossible":         "filled in by the leader",
 }

@@ -109,6 +109,9 @@ type StartInstance struct {
 	FreshVolume bool `cbor:"5,keyasint,omitempty"`
 	// FreshRoot starts with the image's original files. Earlier changes to them are moved aside.
 	FreshRoot bool `cbor:"6,keyasint,omitempty"`
+	// KeepsResults, along with FreshVolume, keeps a job's old volume until the job is deleted, unless the user has chosen
+	// a storage policy. Without it, the default policy applies.
+	KeepsResults bool `cbor:"7,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *StartInstance) apply(t *entryTx) error {
@@ -168,6 +171,9 @@ func (c *StartInstance) detachVolumes(t *entryTx, inst *model.Instance) error {
 		// If the user named a single rank, the other ranks keep their volumes.
 		if !inst.IsGang() && rank.ID != inst.ID {
 			continue
+		}
+		if c.KeepsResults {
+			t.volumes.keepEarlierResults(instances.Get(t, "id", rank.ID))
 		}
 		if err := t.volumes.detachForEmptyVolume(instances.Get(t, "id", rank.ID)); err != nil {
 			return err

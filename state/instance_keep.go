@@ -209,6 +209,8 @@ type KeepVolume struct {
 	Until time.Time `cbor:"2,keyasint,omitzero"`
 	// Undo limits the retention to model.DefaultStoragePolicy, counted from now.
 	Undo bool `cbor:"3,keyasint,omitempty"`
+	// Protects records Until in the volume, so that pruning skips the volume until then.
+	Protects bool `cbor:"4,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *KeepVolume) apply(t *entryTx) error {
@@ -236,7 +238,12 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	t.result.Object = v.ID
 	updated := *v
 	updated.Policy, updated.PurgeAt = c.retention(v, t.at)
-	if updated.Policy == v.Policy && updated.PurgeAt.Equal(v.PurgeAt) {
+	if c.Undo {
+		updated.KeptUntil = time.Time{}
+	} else if c.Protects && c.Until.After(v.KeptUntil) {
+		updated.KeptUntil = c.Until.UTC()
+	}
+	if updated.Policy == v.Policy && updated.PurgeAt.Equal(v.PurgeAt) && updated.KeptUntil.Equal(v.KeptUntil) {
 		return nil
 	}
 

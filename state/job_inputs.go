@@ -226,14 +226,36 @@ func (t dependencyRules) findUnfinishedDependent(
 ) *model.Instance {
 	for link := range dependencyLinks.Scan(t, "id", job.ID) {
 		dependent := instances.Get(t, "id", link.Dependent)
-		d := dependent.After[indexOfDependency(dependent.After, job.ID)]
-		ended, _ := resultOf(t, dependent)
-		unfinished := dependent.Desired == model.DesiredRunning && !ended
-		if d.NeedsResults && unfinished && match(dependent) {
+		if stillNeedsResults(t, dependent, job) && match(dependent) {
 			return dependent
 		}
 	}
 	return nil
+}
+
+// stillNeedsResults reports whether one of a job's dependents is unfinished, and can't start without the job's results.
+func stillNeedsResults(in memdb.Reader, dependent, job *model.Instance) bool {
+	d := dependent.After[indexOfDependency(dependent.After, job.ID)]
+	ended, _ := resultOf(in, dependent)
+	return d.NeedsResults && dependent.Desired == model.DesiredRunning && !ended
+}
+
+// DependentsInNeedOf returns the unfinished dependents, of any owner, that couldn't start or restart if job were
+// deleted.
+func (v View) DependentsInNeedOf(job *model.Instance) []*model.Instance {
+	var found []*model.Instance
+	for link := range dependencyLinks.Scan(v, "id", job.ID) {
+		dependent := instances.Get(v, "id", link.Dependent)
+		if stillNeedsResults(v, dependent, job) {
+			found = append(found, dependent)
+		}
+	}
+
+	// As in loseResults, a job without data has no results to lose.
+	if len(found) == 0 || !slices.ContainsFunc(v.VolumesOf(job.Workspace, job.ID), (*model.Volume).MayHaveData) {
+		return nil
+	}
+	return found
 }
 
 // inputRetention is how long a job's expiry is postponed each time its results turn out to be still needed.

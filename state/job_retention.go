@@ -306,6 +306,8 @@ type PruneJobs struct {
 	// EndedBy, if set, rejects jobs that finished after this time. It protects a job that was rerun after it was
 	// selected.
 	EndedBy time.Time `cbor:"3,keyasint,omitzero"`
+	// SparesInputs rejects jobs whose results an unfinished dependent needs.
+	SparesInputs bool `cbor:"4,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *PruneJobs) apply(t *entryTx) error {
@@ -330,6 +332,13 @@ func (c *PruneJobs) apply(t *entryTx) error {
 		}
 		if err := c.checkPrunable(job, t.at); err != nil {
 			return err
+		}
+
+		if c.SparesInputs {
+			if waiting := t.view().DependentsInNeedOf(job); len(waiting) > 0 {
+				return model.Errorf(model.CodeConflict, "can't prune job %s: %s needs its results", job.Name, waiting[0].Name).
+					Advise("To delete it anyway: `berth rm %s`", job.Name)
+			}
 		}
 
 		t.retention.expire(job, "", "deleted along with its files by "+t.env.Principal)

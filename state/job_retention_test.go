@@ -208,3 +208,49 @@ func TestTaskGetsFreshVolumeOnRequest(t *testing.T) {
 	}
 	w.tickAfter(200, 0)
 }
+
+func TestPruneSparesInputs(t *testing.T) {
+	for _, spares := range []bool{false, true} {
+		w := newArrayWorld(t, "", "array=0")
+		w.endJob("prep", "by=ann")
+		w.want("create train kind=job home=/workspace run=t1 after=prep by=ann", "] ok")
+
+		prune := &PruneJobs{Workspace: "w0", Jobs: []string{"prep"}, SparesInputs: spares}
+		expectEqual(t, "refused", w.apply(prune, annCaller).Err != nil, spares)
+
+		w.want("stop train by=ann", "] ok")
+		expectEqual(t, "refused", w.apply(prune, annCaller).Err != nil, false)
+		expectEqual(t, "deleted", w.store.View().Instance("prep") == nil, true)
+	}
+}
+
+func TestEarlierVolumeLastsAsLongAsItsJob(t *testing.T) {
+	for _, keeps := range []bool{false, true} {
+		w := newArrayWorld(t, "", "array=0")
+		w.endJob("a", "by=ann")
+		w.want("KeepInstance ID=a by=ann", "] ok")
+		expectEqual(t, "refused", w.apply(&StartInstance{ID: "a", Run: "again", FreshVolume: true, KeepsResults: keeps}, annCaller).Err != nil, false)
+		expectEqual(t, "the job's volume", w.store.View().Instance("a").Volume, "")
+
+		w.play("clock 1200h\ntick\nclock 25h\ntick")
+		expectEqual(t, "deleted after 51 days", w.store.View().Volume("ra").Purging, !keeps)
+
+		w.play("delete a by=ann\nclock 1200h\ntick\nclock 25h\ntick")
+		expectEqual(t, "deleted after the job", w.store.View().Volume("ra").Purging, true)
+	}
+}
+
+func TestKeepingProtectsVolumeUntilItIsReused(t *testing.T) {
+	for _, protects := range []bool{false, true} {
+		w := newArrayWorld(t, "", "array=0")
+		w.endJob("a", "by=ann")
+		w.want("delete a by=ann")
+
+		until := w.store.View().Volume("ra").PurgeAt.AddDate(0, 0, -1)
+		expectEqual(t, "refused", w.apply(&KeepVolume{ID: "ra", Until: until, Protects: protects}, annCaller).Err != nil, false)
+		expectEqual(t, "protected", w.store.View().Volume("ra").KeptUntil.Equal(until), protects)
+
+		w.want("create b kind=job home=/workspace run=rb volume=ra by=ann", "volume.attached")
+		expectEqual(t, "protection has ended", w.store.View().Volume("ra").KeptUntil.IsZero(), true)
+	}
+}

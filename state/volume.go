@@ -505,6 +505,7 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 	attached.Detached = false
 	attached.PurgeAnnounced = false
 	attached.PurgeAt = time.Time{}
+	attached.KeptUntil = time.Time{}
 	attached.Job = ""
 
 	// If the old instance left the volume on an unreachable node, its storage policy was put off until that node's

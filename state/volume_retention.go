@@ -142,6 +142,18 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	return t.runs.abandonActive(&updated)
 }
 
+// keepEarlierResults detaches the volume of a job that's about to get an empty one, and keeps it until the job is
+// deleted, because its files remain among the job's results. It leaves the volume to detachForEmptyVolume if it wasn't
+// created for the job, has a storage policy that the user chose, is empty or is out of reach.
+func (t volumeRules) keepEarlierResults(inst *model.Instance) {
+	v := volumes.Get(t, "id", inst.Volume)
+	if v == nil || v.Job == "" || inst.StoragePolicy != "" || !v.OnDisk || IsOutOfReach(t, v) {
+		return
+	}
+	t.removeFromInstance(v)
+	t.keepWithJob(v)
+}
+
 // releaseSpace frees the storage reserved for a volume, unless the volume may hold data. If it turns out that the node
 // did create the volume, the node will report its size later.
 func (t volumeRules) releaseSpace(id string) {

@@ -12,7 +12,7 @@ import (
 
 type startInput struct {
 	InstanceTarget
-	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume that is empty except for the job's upload; the current volume is detached and its storage policy applies"`
+	FreshVolume bool `query:"fresh_volume" doc:"start with a new volume that is empty except for the job's upload; the current volume is detached and its storage policy applies; by default, a job keeps it until the job is deleted"`
 	FreshRoot   bool `query:"fresh_root" doc:"reset the root filesystem (keeps the data directory)"`
 	PullOption
 }
@@ -175,10 +175,11 @@ func startInstance(ctx context.Context, v *api.View, in *startInput) (*model.Ins
 			}
 		}
 		return &state.StartInstance{
-			ID:          inst.ID,
-			ImageDigest: digest,
-			FreshVolume: in.FreshVolume,
-			FreshRoot:   in.FreshRoot,
+			ID:           inst.ID,
+			ImageDigest:  digest,
+			FreshVolume:  in.FreshVolume,
+			FreshRoot:    in.FreshRoot,
+			KeepsResults: in.FreshVolume,
 		}, nil
 	}
 	return changeInstance(ctx, v, &in.InstanceTarget, start)

@@ -22,7 +22,8 @@ func registerRetention(r *api.Router) {
 
 // pruneJobs deletes the requested jobs that finished no later than EndedBy.
 func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneInput) (*struct{}, error) {
-	_, err := v.Propose(ctx, &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy})
+	prune := &state.PruneJobs{Workspace: w.ID, Jobs: in.Body.Jobs, EndedBy: in.Body.EndedBy, SparesInputs: true}
+	_, err := v.Propose(ctx, prune)
 	return nil, err
 }
 

@@ -205,7 +205,9 @@ func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keep
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.Propose(ctx, &state.KeepVolume{ID: volume.ID, Until: until, Undo: in.Body.Undo}); err != nil {
+
+	keep := &state.KeepVolume{ID: volume.ID, Until: until, Undo: in.Body.Undo, Protects: true}
+	if _, err := v.Propose(ctx, keep); err != nil {
 		return nil, err
 	}
 	return describeVolume(v, volume.ID, "")

@@ -33,6 +33,11 @@ func (a *App) PrintDeletion(preview *model.DeletionPreview) error {
 		}
 		return a.WriteDocument(preview)
 	}
+
+	a.PrintSkipped(preview)
+	for _, dependent := range preview.Dependents {
+		a.PrintNote("%s", dependent.Message)
+	}
 	if len(preview.Items) == 0 {
 		a.PrintNote("Nothing would be deleted")
 		return nil
@@ -43,6 +48,13 @@ func (a *App) PrintDeletion(preview *model.DeletionPreview) error {
 	}
 	a.PrintNote("Would free %s", FreedSpaceText(preview))
 	return nil
+}
+
+// PrintSkipped says what pruning leaves alone, and why.
+func (a *App) PrintSkipped(preview *model.DeletionPreview) {
+	for _, skipped := range preview.Skipped {
+		a.PrintNote("Skipping %s: %s", skipped.Name, skipped.Message)
+	}
 }
 
 // FreedSpaceText describes the totals of a preview, as in "3 GiB now, and 20 GiB later".

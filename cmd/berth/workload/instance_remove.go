@@ -9,11 +9,15 @@ import (
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/output"
 	"berth/internal/message"
 	"berth/model"
 )
 
 func instanceRemoveCommand(a *cli.App) *cobra.Command {
+	prepare := func(ctx context.Context, cl *client.Client, refs []string) error {
+		return confirmLostInputs(ctx, a, cl, refs)
+	}
 	c := instanceActionCommand(a, cobra.Command{
 		Use:   "rm NAME...",
 		Short: "Delete instances or jobs",
@@ -25,19 +29,20 @@ You can also delete one task of a sweep or array, such as tune_3. It loses its f
 logs, and leaves the ranking and the results. Its outcome still counts for dependent jobs.
 
 In a terminal, you're asked before a running instance, an array or a task is deleted. In
-scripts, deleting an array or a task requires --yes.
+scripts, deleting an array or a task requires --yes. The same goes for a job whose results
+an unfinished job needs (see --after).
 
 Backups of deleted volumes are kept for up to 7 days (see berth volume backups).`,
 		Example: `  berth rm demo
   berth rm demo --yes --wait
   berth rm tune_3 tune_7 --dry-run`,
-	}, instanceAction{apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
+	}, instanceAction{prepare: prepare, apply: deleteInstance(a), targetPhase: "deleted", confirmVerb: "Delete"})
 
 	var dryRun bool
 	cli.AddDeletionDryRunFlag(c, &dryRun)
 	remove := c.RunE
 	preview := a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-		return previewEach(c.Context(), a, args, func(ref string) ([]model.Deletion, error) {
+		return previewEach(c.Context(), a, args, func(ref string) (*model.DeletionPreview, error) {
 			return previewInstanceRemoval(c.Context(), cl, ref)
 		})
 	})
@@ -50,25 +55,71 @@ Backups of deleted volumes are kept for up to 7 days (see berth volume backups).
 	return c
 }
 
+// previewFunc returns what deleting one object would delete.
+type previewFunc func(ref string) (*model.DeletionPreview, error)
+
 // previewEach prints what deleting several objects would delete. Like the deletion, it goes on after an error.
-func previewEach(
-	ctx context.Context, a *cli.App, refs []string, previewOne func(ref string) ([]model.Deletion, error),
-) error {
+func previewEach(ctx context.Context, a *cli.App, refs []string, previewOne previewFunc) error {
+	all, err := combinePreviews(ctx, refs, previewOne)
+	return errors.Join(a.PrintDeletion(all), err)
+}
+
+// combinePreviews returns what deleting several objects would delete. If some of them fail, it returns the preview of
+// the others along with the error.
+func combinePreviews(ctx context.Context, refs []string, previewOne previewFunc) (*model.DeletionPreview, error) {
 	var all model.DeletionPreview
 	err := cli.ForEach(ctx, refs, func(ref string) error {
-		items, err := previewOne(ref)
-		for _, item := range items {
+		preview, err := previewOne(ref)
+		if err != nil {
+			return err
+		}
+
+		for _, dependent := range preview.Dependents {
+			if !slices.Contains(all.Dependents, dependent) {
+				all.Dependents = append(all.Dependents, dependent)
+			}
+		}
+		for _, item := range preview.Items {
 			if !slices.Contains(all.Items, item) { // two names can mean the same object
 				all.Add(item)
 			}
 		}
-		return err
+		return nil
 	})
-	return errors.Join(a.PrintDeletion(&all), err)
+
+	// A dependent that's deleted too needs nothing.
+	all.Dependents = slices.DeleteFunc(all.Dependents, func(dependent model.DeletionNote) bool {
+		return slices.ContainsFunc(all.Items, func(item model.Deletion) bool { return item.ID == dependent.ID })
+	})
+	return &all, err
+}
+
+// confirmLostInputs asks before deleting jobs whose results unfinished jobs need. With --yes, it only names those.
+func confirmLostInputs(ctx context.Context, a *cli.App, cl *client.Client, refs []string) error {
+	all, err := combinePreviews(ctx, refs, func(ref string) (*model.DeletionPreview, error) {
+		preview, err := previewInstanceRemoval(ctx, cl, ref)
+		outages := []model.Code{model.CodeUnavailable, model.CodeTooManyRequests, model.CodeInternal}
+		if err != nil && !slices.Contains(outages, model.CodeOf(err)) {
+			return &model.DeletionPreview{}, nil // the deletion will report the refusal, and go on to the other names
+		}
+		return preview, err
+	})
+	if err != nil {
+		return err
+	}
+
+	effects := output.Map(all.Dependents, func(dependent model.DeletionNote) string { return dependent.Message })
+	if len(effects) > 0 && !a.Yes {
+		return a.ConfirmEffects(effects, "Delete anyway?")
+	}
+	for _, effect := range effects {
+		a.PrintNote("%s", effect)
+	}
+	return nil
 }
 
 // previewInstanceRemoval returns what berth rm would delete for an instance, job or task.
-func previewInstanceRemoval(ctx context.Context, cl *client.Client, ref string) ([]model.Deletion, error) {
+func previewInstanceRemoval(ctx context.Context, cl *client.Client, ref string) (*model.DeletionPreview, error) {
 	inst, err := cl.Instances.Get(ctx, ref)
 	if err != nil {
 		return nil, err
@@ -79,9 +130,9 @@ func previewInstanceRemoval(ctx context.Context, cl *client.Client, ref string) 
 	}
 
 	if len(preview.Items) == 0 && inst.Status != model.StatusDeleted { // a task without a volume
-		return []model.Deletion{{ID: inst.ID, Name: inst.Name, Owner: inst.Owner}}, nil
+		preview.Add(model.Deletion{ID: inst.ID, Name: inst.Name, Owner: inst.Owner})
 	}
-	return preview.Items, nil
+	return preview, nil
 }
 
 // deleteInstance returns an action that deletes an instance and prints how to get its files back.

@@ -59,8 +59,9 @@ If no GPU is free, the run is queued (see berth get). If it can start much soone
 another node, its volume moves there. Add --wait to see the progress.
 
 --fresh-volume starts with an empty volume, and a job gets its uploaded files again. The
-old volume is detached and kept according to its storage policy. If the volume is lost or
-its node is unreachable, try berth volume restore first.
+old volume is detached and kept according to its storage policy. By default, a job's stays
+among its results until the job is deleted. If the volume is lost or its node is
+unreachable, try berth volume restore first.
 
 An instance keeps the image it was created with. --pull updates the image and keeps the
 data and home directories. --fresh-root resets the root filesystem, e.g. after a broken

@@ -93,6 +93,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			noteLeftOut(a, []model.Volume{*volume})
 			if to != "-" {
 				noteResultsRetention(ctx, a, cl, volume)
+				noteEarlierRetention(ctx, a, cl, runs[1:], "")
 			}
 			return nil
 		}),
@@ -304,4 +305,17 @@ func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, vo
 		text = cmp.Or(jobRetentionText(job), text)
 	}
 	a.PrintNote("Results are kept %s", text)
+}
+
+// noteEarlierRetention tells the user how long the results of earlier runs are kept, if their volumes don't expire with
+// the job. parent is the subdirectory that has the directories of those runs.
+func noteEarlierRetention(ctx context.Context, a *cli.App, cl *client.Client, earlier []model.Run, parent string) {
+	for _, run := range earlier {
+		volume, err := cl.Volumes.Get(ctx, run.Volume)
+		if err != nil || volume.Purging || volume.Policy == model.PolicyWithJob {
+			continue
+		}
+		dir := filepath.Join(parent, model.ResultsDirName(run.Volume, run.Attempt))
+		a.PrintNote("Results in %s are kept %s", dir, volumeRetentionText(volume))
+	}
 }

@@ -103,6 +103,11 @@ func fetchAllPartResults(
 		noteLeftOut(a, volumes)
 	}
 	a.PrintNote("Results are kept %s", jobRetentionText(job))
+	for i, runs := range runsOf {
+		if len(runs) > 1 {
+			noteEarlierRetention(ctx, a, cl, runs[1:], parts[i].PartNumber())
+		}
+	}
 	return ctx.Err()
 }
 

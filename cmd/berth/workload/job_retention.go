@@ -57,9 +57,10 @@ func jobPruneCommand(a *cli.App) *cobra.Command {
 		Long: `Delete your finished jobs, gangs and arrays, along with their volumes, logs and results.
 The jobs are listed for confirmation first. In scripts, pass --yes.
 
-Jobs protected with berth keep are skipped. Volumes that have a --storage-policy or were
-attached with --volume follow their own storage policy. Costs stay in the ledger, and
-backups are kept for up to 7 days.`,
+Jobs protected with berth keep are skipped, and so are those whose results an unfinished
+job needs (see --after). Volumes that have a --storage-policy or were attached with
+--volume follow their own storage policy. Costs stay in the ledger, and backups are kept
+for up to 7 days.`,
 		Example: `  berth job prune --older-than 30d
   berth job prune --status FAILED --dry-run`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
@@ -90,6 +91,13 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 	if f.dryRun && a.IsMachineReadable() {
 		return a.PrintDeletion(preview)
 	}
+
+	a.PrintSkipped(preview)
+	skipped := map[string]bool{} // by ID
+	for _, job := range preview.Skipped {
+		skipped[job.ID] = true
+	}
+	jobs = slices.DeleteFunc(jobs, func(j model.Instance) bool { return skipped[j.ID] })
 
 	sizes := map[string]int64{} // in MiB, by job
 	for _, item := range preview.Items {
@@ -147,6 +155,7 @@ func previewPruning(ctx context.Context, cl *client.Client, jobs []model.Instanc
 			return nil, err
 		}
 		all.Add(preview.Items...)
+		all.Skipped = append(all.Skipped, preview.Skipped...)
 	}
 	return &all, nil
 }
@@ -156,9 +165,7 @@ func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selecte
 	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
 	for i := range jobs {
 		j := &jobs[i]
-
-		// Never prune a job that is still active, or that the user has protected with berth keep.
-		if j.EndedAt.IsZero() || j.IsKeptAt(time.Now()) {
+		if j.EndedAt.IsZero() {
 			continue
 		}
 

@@ -253,7 +253,7 @@ to restore the volume as it was 24 hours ago.`,
 		ValidArgsFunction: a.Complete(detachedVolumeNames),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if dryRun {
-				return previewEach(c.Context(), a, args, func(ref string) ([]model.Deletion, error) {
+				return previewEach(c.Context(), a, args, func(ref string) (*model.DeletionPreview, error) {
 					return previewVolumeRemoval(c.Context(), cl, ref)
 				})
 			}
@@ -271,13 +271,14 @@ to restore the volume as it was 24 hours ago.`,
 }
 
 // previewVolumeRemoval returns what berth volume rm would delete for a volume or a backup.
-func previewVolumeRemoval(ctx context.Context, cl *client.Client, ref string) ([]model.Deletion, error) {
+func previewVolumeRemoval(ctx context.Context, cl *client.Client, ref string) (*model.DeletionPreview, error) {
 	if namesBackup(ref) {
 		backup, err := findOnlyBackup(ctx, cl, ref)
 		if err != nil {
 			return nil, err
 		}
-		return []model.Deletion{{ID: backup.ID, Name: ref, SizeMiB: backup.StoredMiB}}, nil
+		items := []model.Deletion{{ID: backup.ID, Name: ref, SizeMiB: backup.StoredMiB}}
+		return &model.DeletionPreview{Items: items}, nil
 	}
 
 	// An ID works in any workspace.
@@ -289,11 +290,7 @@ func previewVolumeRemoval(ctx context.Context, cl *client.Client, ref string) ([
 		return nil, err
 	}
 
-	preview, err := cl.PreviewDeletion(ctx, workspace, model.DeletionRequest{Volumes: []string{ref}})
-	if err != nil {
-		return nil, err
-	}
-	return preview.Items, nil
+	return cl.PreviewDeletion(ctx, workspace, model.DeletionRequest{Volumes: []string{ref}})
 }
 
 func removeVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string, purge bool) error {
@@ -310,13 +307,14 @@ func volumePruneCommand(a *cli.App) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use:   "prune",
-		Short: "Delete all detached volumes",
+		Short: "Delete detached volumes that nobody has kept",
 		Long: `Delete your detached volumes in this workspace, along with their data. These are left over
 from deleted instances and jobs, or from restores. If you're a workspace owner or admin,
 this deletes everyone's detached volumes.
 
-Volumes that are waiting for their node to come back are skipped. Backups are kept for
-up to 7 days.`,
+Volumes are skipped if they're protected with berth keep or the storage policy retain,
+hold results of a job that still exists, or are waiting for their node to come back. To
+delete one of those, use berth volume rm. Backups are kept for up to 7 days.`,
 		Example: `  berth volume prune --dry-run
   berth volume prune`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, workspace string, _ []string) error {
@@ -328,7 +326,7 @@ up to 7 days.`,
 			if dryRun {
 				return a.PrintDeletion(preview)
 			}
-			return pruneVolumes(c.Context(), a, cl, preview)
+			return pruneVolumes(c.Context(), a, cl, workspace, preview)
 		}),
 	}
 	cli.AddDeletionDryRunFlag(c, &dryRun)
@@ -336,9 +334,12 @@ up to 7 days.`,
 }
 
 // pruneVolumes deletes the volumes that a preview has selected.
-func pruneVolumes(ctx context.Context, a *cli.App, cl *client.Client, preview *model.DeletionPreview) error {
+func pruneVolumes(
+	ctx context.Context, a *cli.App, cl *client.Client, workspace string, preview *model.DeletionPreview,
+) error {
+	a.PrintSkipped(preview)
 	if len(preview.PrunedVolumes)+preview.SkippedVolumes == 0 {
-		a.PrintLine("No detached volumes")
+		a.PrintLine("No volumes to prune")
 		return nil
 	}
 
@@ -347,6 +348,15 @@ func pruneVolumes(ctx context.Context, a *cli.App, cl *client.Client, preview *m
 		if err := a.Confirm("Delete %s (%s), including all data?", count, cli.FreedSpaceText(preview)); err != nil {
 			return err
 		}
+
+		// Somebody may have kept a volume while the question was open.
+		latest, err := cl.PreviewDeletion(ctx, workspace, model.DeletionRequest{PruneVolumes: true})
+		if err != nil {
+			return err
+		}
+		preview.PrunedVolumes = slices.DeleteFunc(preview.PrunedVolumes, func(id string) bool {
+			return !slices.Contains(latest.PrunedVolumes, id)
+		})
 	}
 
 	for _, id := range preview.PrunedVolumes {
