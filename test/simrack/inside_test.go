@@ -216,7 +216,10 @@ func TestInsideSettings(t *testing.T) {
 		anna.do("secret set OPENAI_API_KEY --from-file key")
 		for flag, want := range map[string]string{"--gpus=0": "^http://127.0.0.1:7180/models/v1 berth_run_", "--secret=OPENAI_API_KEY": "^ sk-own-key$",
 			"--env=OPENAI_BASE_URL=https://x": "^https://x $", "--env=OPENAI_API_BASE=https://x": "^ $", "--api=none": "^ $"} {
-			anna.do("run eval --api services --image " + Image + " " + flag + " -- sleep 1")
+			if !strings.HasPrefix(flag, "--api") {
+				flag += " --api services"
+			}
+			anna.do("run eval --image " + Image + " " + flag + " -- sleep 1")
 			run, _ := anna.LatestRun(t.Context(), "eval")
 			wantResponse(t, host.Containers.Getenv(run.ID, "OPENAI_BASE_URL")+" "+host.Containers.Getenv(run.ID, "OPENAI_API_KEY"), want)
 		}
