@@ -222,6 +222,9 @@ func (w *work) try(command string) (string, error) {
 	user := w.owner
 	if rest, ok := strings.CutPrefix(command, "sudo "); ok {
 		user, command = w.bed.root, "-w {team} "+rest
+		if strings.HasPrefix(rest, "admin node ") { // nodes belong to no workspace
+			command = rest
+		}
 	}
 	out, err := user.TryBerth(w.bed.t.Context(), strings.Fields(w.expand(command))...)
 	return strings.Join(strings.Fields(strings.ReplaceAll(out, "\x00", " ")), " "), err
