@@ -222,7 +222,7 @@ func (w *work) try(command string) (string, error) {
 	user := w.owner
 	if rest, ok := strings.CutPrefix(command, "sudo "); ok {
 		user, command = w.bed.root, "-w {team} "+rest
-		if strings.HasPrefix(rest, "admin node ") { // nodes belong to no workspace
+		if strings.HasPrefix(rest, "admin ") { // these commands are about the whole cluster
 			command = rest
 		}
 	}
