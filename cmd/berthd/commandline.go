@@ -73,7 +73,10 @@ func checkFlagValue(f *pflag.Flag, value string, replaces bool) error {
 	if value == "" {
 		return message.Errorf("--%s can't be empty", f.Name).Advise(emptyAdvice)
 	}
-	if _, isList := f.Value.(pflag.SliceValue); replaces && !isList && f.Value.Type() != "bool" {
+
+	// Like a setting's flag, --config can override the one in a unit file or a wrapper script.
+	_, isList := f.Value.(pflag.SliceValue)
+	if replaces && !isList && f.Value.Type() != "bool" && f.Name != "config" {
 		return fmt.Errorf("--%s specified twice", f.Name)
 	}
 	return nil

@@ -54,10 +54,13 @@ func TestEveryCommandRefusesIgnoredWords(t *testing.T) {
 			withEmpty[depth] = ""
 			refused = append(refused, withEmpty)
 		}
-		for _, name := range []string{"config", "snapshot", "key-file", "token-file"} {
+		for _, name := range []string{"snapshot", "key-file", "token-file"} {
 			if c.Flag(name) != nil {
 				refused = append(refused, with("--"+name, ""), with("--"+name, "a", "--"+name, "b"))
 			}
+		}
+		if c.Flag("config") != nil {
+			refused = append(refused, with("--config", ""))
 		}
 		if c.Name() == "run" {
 			refused = append(refused, with("--gpu-exclude", "a", "--gpu-exclude", "b"))
@@ -77,6 +80,7 @@ func TestSettingsCanBeEmptyOrOverridden(t *testing.T) {
 		{"config", "set", "node.cpu_milli", "--", "-1"},
 		{"run", "--http-listen", ""},
 		{"run", "--gpu-exclude", "a,b"},
+		{"run", "--config", "a", "--config", "b"},
 		{"run", "--log-level", "info", "--log-level", "debug"},
 	} {
 		if err := tryCommandLine(t, line...); err != nil {
