@@ -160,9 +160,13 @@ func (b *testbed) train(ctx context.Context, spec runtime.Spec) int {
 		err = errors.Join(err, os.WriteFile(HostPath(spec, dir+"/model"), []byte("model of "+p.part()), 0o600),
 			os.WriteFile(HostPath(spec, dir+"/metrics.json"), []byte(`{"loss":0.25}`), 0o600))
 	}
-	if err != nil {
+
+	// Unlike a real process, this goroutine may first run after its container was killed and its volume unmounted.
+	runsIt := func(h *Host) bool { return slices.Contains(h.Containers.Running(), spec.ID) }
+	if err != nil && slices.ContainsFunc(b.Hosts, runsIt) {
 		b.t.Error(err)
 	}
+
 	b.mu.Lock()
 	at := len(b.executions)
 	b.executions = append(b.executions, p)
