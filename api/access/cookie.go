@@ -10,6 +10,8 @@ const (
 	sessionCookie = "session" // a session with berth itself
 	loginCookie   = "login"   // a sign-in in progress at the identity provider
 	webAppCookie  = "webapp"  // a session with an instance's web app
+
+	signedOutCookie = "signed_out" // somebody signed out, and nobody has signed in at the identity provider since
 )
 
 // cookieName returns the name for a kind of cookie. The name is also authenticated when a session cookie is encrypted,

@@ -30,6 +30,9 @@ type LoginFlow struct {
 	Nonce    string `json:"nonce"`    // included in the ID token
 	Verifier string `json:"verifier"` // PKCE code verifier
 	Redirect string `json:"redirect"` // callback URL
+
+	// Reauthenticate makes the provider ask for credentials even if the browser still has a session there.
+	Reauthenticate bool `json:"-"`
 }
 
 const (
@@ -37,6 +40,8 @@ const (
 	callbackPath = oidcPath + "callback"
 	// flowTime is how long a user has to sign in at the provider.
 	flowTime = 10 * time.Minute
+	// signedOutTime is how long a browser remembers a sign-out. Chrome keeps no cookie for longer.
+	signedOutTime = 400 * 24 * time.Hour
 	// flowPurpose labels an encrypted flowCookie, so that it can't be passed off as any other encrypted value.
 	flowPurpose = "sign-in at the identity provider"
 )
@@ -61,6 +66,9 @@ func (g *Gate) startProviderLogin(w http.ResponseWriter, r *http.Request) {
 			Nonce:    rand.Text(),
 			Verifier: rand.Text() + rand.Text(),
 			Redirect: originOf(r) + callbackPath,
+
+			// Signing out doesn't end the session at the provider, and somebody else may be at the computer now.
+			Reauthenticate: len(r.CookiesNamed(cookieName(r, signedOutCookie))) > 0,
 		},
 		To:        returnPath(r.URL.Query().Get("to")),
 		ExpiresAt: g.api.Now().Add(flowTime),
@@ -85,6 +93,7 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 	}
 
 	setCookie(w, r, loginCookie, "", -time.Second) // delete the cookie
+	setCookie(w, r, signedOutCookie, "", -time.Second)
 	g.startSession(w, r, s)
 	redirect(w, r, flow.To)
 }

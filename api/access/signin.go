@@ -212,6 +212,9 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 	}
 
 	setCookie(w, r, sessionCookie, "", -time.Second) // delete the cookie
+	if g.config.LoginProvider != nil {
+		setCookie(w, r, signedOutCookie, "1", signedOutTime)
+	}
 
 	// Read the cookie directly instead of calling sessionOf. If the session holds a read-only key, this DELETE request
 	// has already failed authorization, and sessionOf would return that error.

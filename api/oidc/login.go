@@ -90,7 +90,12 @@ func (l *Login) LoginURL(ctx context.Context, f access.LoginFlow) (string, error
 	if err != nil {
 		return "", err
 	}
-	return client.AuthCodeURL(f.State, oidc.Nonce(f.Nonce), oauth2.S256ChallengeOption(f.Verifier)), nil
+
+	options := []oauth2.AuthCodeOption{oidc.Nonce(f.Nonce), oauth2.S256ChallengeOption(f.Verifier)}
+	if f.Reauthenticate {
+		options = append(options, oauth2.SetAuthURLParam("prompt", "login")) // OpenID Connect Core 1.0, 3.1.2.1
+	}
+	return client.AuthCodeURL(f.State, options...), nil
 }
 
 // FinishLogin implements access.LoginProvider.

@@ -28,6 +28,7 @@ func (p *provider) addLogin(t *testing.T, mux *http.ServeMux) {
 	mux.HandleFunc("/authorize", func(w http.ResponseWriter, r *http.Request) {
 		query := r.URL.Query()
 		flows["code-1"] = query
+		p.prompt.Store(new(query.Get("prompt")))
 		back := url.Values{"state": {query.Get("state")}, "code": {"code-1"}}
 		http.Redirect(w, r, query.Get("redirect_uri")+"?"+back.Encode(), http.StatusFound)
 	})
@@ -128,6 +129,40 @@ func TestLoginAtTheProvider(t *testing.T) {
 	if _, status, text := b.get("/berth/v1/workspaces"); status != 200 {
 		t.Errorf("the API: %d %s", status, text)
 	}
+}
+
+// The provider still knows the person who signed out, so it must ask who is at the computer now. It asks until somebody
+// has signed in, and not afterward.
+func TestLoginAfterSignOut(t *testing.T) {
+	p, b := startWithLogin(t)
+	signIn := func(when, wantPrompt string) {
+		t.Helper()
+		b.get("/ui/oidc/login")
+		if prompt := *p.prompt.Load(); prompt != wantPrompt {
+			t.Errorf("%s, the provider got prompt=%q, want %q", when, prompt, wantPrompt)
+		}
+	}
+	signIn("at first", "")
+
+	signOut, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, b.base+"/ui/session", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	signOut.Header.Set("Sec-Fetch-Site", "same-origin")
+	signOut.Header.Set("Origin", b.base)
+	response, err := b.Do(signOut)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := response.Body.Close(); err != nil || response.StatusCode != http.StatusNoContent {
+		t.Fatalf("sign out: %s, %v", response.Status, err)
+	}
+
+	p.nonceSuffix = "x" // fails the sign-in
+	signIn("after a sign-out", "login")
+	p.nonceSuffix = ""
+	signIn("after a failed sign-in", "login")
+	signIn("after a sign-in", "")
 }
 
 // A callback counts only in the browser that has started the sign-in, and only with its own token.

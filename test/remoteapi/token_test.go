@@ -32,7 +32,8 @@ type provider struct {
 	key  *ecdsa.PrivateKey
 	down atomic.Bool
 
-	nonceSuffix string // makes the tokens of addLogin invalid
+	nonceSuffix string                 // makes the tokens of addLogin invalid
+	prompt      atomic.Pointer[string] // the parameter of the last sign-in
 
 	// idClaims and userInfo hold further claims of the ID token, and the answer of the userinfo endpoint. While userInfo
 	// is nil, the endpoint fails.
