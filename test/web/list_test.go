@@ -48,6 +48,9 @@ func TestLists(t *testing.T) {
 	d.Run("run", "-d", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
 	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("waiting for other to finish"),
 		browser.ClickText("second"), browser.SeeText("(must succeed, waiting)"))
+	p.do("deleting names the jobs that need the results", browser.Open(p.address("jobs")),
+		browser.Click(`button[aria-label="More actions for first"]`), browser.ClickText("Delete"),
+		browser.SeeText("second needs the results of first"), browser.Open(p.address("jobs/second")))
 	d.Run("stop", "first")
 	p.do("a job that never starts", browser.SeeText("second depends on first, which was canceled"), browser.SeeText("(must succeed, failed)"))
 

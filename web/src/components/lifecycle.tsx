@@ -8,6 +8,7 @@ import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
 import { about, berth } from "../commands";
 import { gangId, isPart } from "../gangs";
+import { useResource } from "../live";
 import { canChange, me } from "../me";
 import type { Instance } from "../model";
 import { Confirm } from "./confirm";
@@ -206,10 +207,21 @@ interface QuestionProps {
 
 const titles = { restart: "Restart", remove: "Delete" };
 
+/** Returns the unfinished jobs that need an instance's results, and what deleting it would mean for each. */
+async function loadDependents({ id, workspace, kind }: Instance) {
+  if (kind !== "job") return [];
+
+  const request = { params: { path: { id: workspace } }, body: { instances: [id] } };
+  const preview = await bodyOf(api.POST("/berth/v1/workspaces/{id}/preview-deletion", request));
+  return preview.dependents ?? [];
+}
+
 /** A dialog that explains what a restart or deletion will do, and asks for confirmation. */
 function Question({ instance, verb, run, onClose }: QuestionProps) {
   const { name, owner, status } = instance;
   const title = `${titles[verb]} ${name}`;
+  const dependents = useResource(async () => (verb === "remove" ? loadDependents(instance) : []), [instance.id, verb]);
+  const isLoading = !dependents.value.value && !dependents.error.value;
 
   return (
     <Dialog title={`${title}?`} onClose={onClose}>
@@ -225,9 +237,14 @@ function Question({ instance, verb, run, onClose }: QuestionProps) {
           </p>
         )}
         {verb === "remove" && <p>{filesAfterDeletion(instance)}</p>}
+        {dependents.value.value?.map(({ id, message }) => (
+          <p key={id} class="warn">
+            {message}.
+          </p>
+        ))}
         <Command text={berth(verb === "remove" ? "rm" : verb, instance)} />
         <footer>
-          <Action kind="danger" run={run}>
+          <Action kind="danger" run={run} disabled={isLoading}>
             {title}
           </Action>
         </footer>
