@@ -50,9 +50,9 @@ func TestCosts(t *testing.T) {
 	p.do("a monthly budget", browser.ClickText("Edit"), field("Monthly budget (USD)", "9000000"), browser.ClickText("Save"),
 		browser.SeeText("under the $9,000,000 budget"), browser.SeeText(", all members"))
 	p.do("the projects", browser.ClickText("Projects"), browser.SeeText("No project"))
-	p.do("the year", browser.ClickText("Year"), browser.WaitFor(`/^\d{4}: .* so far$/.test(document.querySelector('h1').innerText)`))
+	p.do("the year", browser.ClickText("Year"), browser.WaitFor(`/^\d{4}, all users: .* so far$/.test(document.querySelector('h1').innerText)`))
 	p.do("the year before", browser.Click(`button[aria-label="Previous year"]`),
-		browser.WaitFor(`/^\d{4}: (?!.* so far$)/.test(document.querySelector('h1').innerText)`))
+		browser.WaitFor(`/^\d{4}, all users: (?!.* so far$)/.test(document.querySelector('h1').innerText)`))
 	p.do("the file", browser.Script(`URL.createObjectURL = (file) => (file.text().then((text) => (window.csv = text)), 'blob:none')`),
 		browser.Click(".head .action button"), browser.WaitFor(`window.csv?.startsWith('run,instance,workspace,user,') === true`))
 
