@@ -38,7 +38,7 @@ func newLayout(root, workDir string) layout {
 	return layout{
 		rootDir:      filepath.Join("/", root),
 		stepsDir:     root + setupcache.Dir + "/steps",
-		projectDir:   root + setupcache.Dir + "/project",
+		projectDir:   root + setupcache.ProjectDir,
 		builtDir:     root + setupcache.BuiltDir,
 		manifestPath: root + setupcache.Dir + "/built.json",
 		reportPath:   root + setupcache.ReportPath,

@@ -23,6 +23,10 @@ const (
 	// ReportPath is the file that holds the setup's Report, as JSON.
 	ReportPath = Dir + "/report.json"
 
+	// ProjectDir is where the setup sees the project. In its image, that's a symlink into BuiltDir, which a container
+	// with an upload points at its working directory instead.
+	ProjectDir = Dir + "/project"
+
 	// BuiltDir holds the files that the setup wrote to the project directory and the container's volume. Each is stored
 	// under its full original path.
 	BuiltDir = Dir + "/built"

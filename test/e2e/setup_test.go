@@ -79,6 +79,20 @@ func TestSetupRerunsForAFileThatItsScriptWouldFind(t *testing.T) {
 	anna.train("lab", "built kernels/add_cuda.py", true)
 }
 
+// An instance links the setup's project directory to its own files, which an image that's saved from it doesn't have.
+func TestSavedImageKeepsTheSetupsEnvironment(t *testing.T) {
+	anna := newSetupUser(t)
+	anna.write("lab/berth.yaml", cloned+`setup:
+- mkdir -p .venv/bin
+- touch .venv/pyvenv.cfg
+- echo "echo installed" >.venv/bin/tool
+- chmod +x .venv/bin/tool
+`)
+	anna.sh("lab", "berth up box --trust && berth image save box env")
+	out := anna.sh("lab", "berth run -f none --image env --cpus 0.2 --memory 64MiB --storage 64MiB -- sh -c tool")
+	wantText(t, out, "installed")
+}
+
 // The client is gone before the setup ends, and berthd is killed before it can save the image.
 func TestServerFinishesASetup(t *testing.T) {
 	anna := newSetupUser(t)

@@ -70,6 +70,11 @@ func createdByBerth(name string, info fs.FileInfo) bool {
 	if info.Mode()&fs.ModeSymlink != 0 {
 		target, _ := os.Readlink(name) // an unreadable link matches nothing below
 
+		// The container's working directory isn't saved. Without this link, the setup's own applies again.
+		if name == setupcache.ProjectDir {
+			return !strings.HasPrefix(target, setupcache.BuiltDir+"/")
+		}
+
 		// Package hubcache links the blobs of shared models into the container's own cache.
 		sharedModel := path.Base(path.Dir(name)) == "blobs" &&
 			path.IsAbs(target) &&
