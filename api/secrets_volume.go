@@ -104,6 +104,9 @@ func (v *View) secretsGivenTo(
 
 		runOwner := run.User
 		if inst := cmp.Or(v.Instance(run.Instance), v.Instance(run.Array)); inst != nil {
+			if state.JobOf(v, inst).EnvChanges.HidesSecretsOf(run) {
+				return nil, redactionError(what, "a secret variable was changed after the run started", owner.Owner, job)
+			}
 			runOwner = inst.Owner
 			given.sealed = slices.AppendSeq(given.sealed, maps.Values(inst.Secrets))
 		}

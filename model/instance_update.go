@@ -191,12 +191,13 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 	return &updated
 }
 
-// ChangesSince returns the settings that have changed since the instance's active run started. failoverAfter is the
-// FailoverAfter policy that the run started with, which a Run doesn't record.
-func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
-	// Reconstruct the instance as it was when the run started.
+// AsStartedIn returns a copy of the instance with the changeable settings that one of its runs had.
+func (i *Instance) AsStartedIn(run *Run) *Instance {
 	started := *i
 	started.Spec.CopyChangeable(&run.Spec, true) // includes the options that need a restart
+	if len(run.Spec.Env) == 0 && run.Phase.IsTerminal() {
+		started.Spec.Env = i.Spec.Env // the run may have dropped its copy (see EnvChanges)
+	}
 	if run.InheritsOnFault {
 		// The run got OnFault from the workspace, so the instance had no value of its own.
 		started.Spec.OnFault = ""
@@ -206,6 +207,13 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	started.Project = run.Project
 	started.Priority = run.Priority
 	started.Preemptible = run.Preemptible
+	return &started
+}
+
+// ChangesSince returns the settings that have changed since the instance's latest run started. failoverAfter is the
+// FailoverAfter policy that the run started with, which a Run doesn't record.
+func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
+	started := i.AsStartedIn(run)
 	started.FailoverAfter = failoverAfter
 
 	// Hide any port changes from ChangesTo. Only opening a port has to wait for the next start.

@@ -50,6 +50,7 @@ func (i *Instance) JobStatus() string {
 // from the existing job, except for those that let other people in: the new job is private unless the request shares it.
 type AgainRequest struct {
 	Name      string          `json:"name,omitempty" doc:"name for the new job (default: the existing job's name plus the next free number)"`
+	Image     string          `json:"image,omitempty" doc:"image to use instead of the original job's. The same name gets that image's current version"`
 	Command   []string        `json:"command,omitempty" maxItems:"256"`
 	Resources ResourceRequest `json:"resources,omitzero"`
 	JobArray  *ArraySpec      `json:"job_array,omitempty" doc:"array indexes and sweep parameters to use instead of the original job's"`

@@ -37,6 +37,7 @@ var unauditedFields = map[string]string{
 	"SetProviderRole.OnlyDemotes":       "a precondition",
 	"StartInstance.KeepsResults":        "follows from fresh_volume",
 	"UpdateWorkspace.NominalLimit":      "the spending limit as a compatible API words it",
+	"UpdateInstance.RecordsEnvChange":   "bookkeeping",
 	"UpdateInstance.Impossible":         "filled in by the leader",
 }
 

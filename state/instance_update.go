@@ -32,6 +32,8 @@ type UpdateInstance struct {
 	Keep       *bool        `cbor:"600,keyasint,omitempty"`
 	// MaxParallel limits how many of an array's tasks run at once. Zero means no limit.
 	MaxParallel *int `cbor:"815,keyasint,omitempty"`
+	// RecordsEnvChange keeps the instance's EnvChanges up to date. The API sets it whenever it sets variables.
+	RecordsEnvChange bool `cbor:"1150,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *UpdateInstance) apply(t *entryTx) error {
@@ -132,6 +134,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 
 	if !updated.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
 		updated.Warning = nil // any warning was about the old time
+	}
+	if c.RecordsEnvChange {
+		updated.EnvChanges = old.EnvChanges.After(t.index, old.Spec.Env, updated.Spec.Env)
 	}
 	if updated.Spec.WebAccess != old.Spec.WebAccess {
 		updated.WebAccessChangedBy = t.keys.peopleBehindCaller()

@@ -6,6 +6,7 @@ import (
 	"berth/api"
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/state"
 )
 
@@ -13,8 +14,7 @@ import (
 //
 //   - PinLike: a new instance continues with an earlier one's files, which may depend on the exact image. It keeps the
 //     digest whenever it can.
-//   - PinAgain: a user runs a job again, perhaps after fixing its image. The copy gets the current version of a local
-//     name, and otherwise keeps the digest if the cluster still has the image.
+//   - PinAgain: a user runs a job again, and expects the same result. The copy gets the same digest, or is refused.
 //   - CheckKept: the same job starts again. Its digest can't change, so all that's left is to say if the image is gone.
 //
 // A name is local if it resolves without a registry (see isLocalName).
@@ -36,12 +36,20 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	}
 
 	earlier := &job.Spec
-	scopes := scopesOf(job.Workspace, v.Caller.User)
-	gone := !hasImage(v, scopes, earlier.ImageDigest)
-	if gone || isLocalName(v, scopes, earlier.Image) {
+	withdrawn := v.WithdrawnImage(earlier.ImageDigest) != nil
+	if withdrawn || isAvailable(v, scopesOf(job.Workspace, v.Caller.User), earlier) {
+		return earlier.ImageDigest, nil
+	}
+
+	// A setup's image is named after its inputs, so the name is all that a copy needs.
+	if earlier.ImageDigest == "" || setupcache.IsImage(earlier.Image) {
 		return Pin(ctx, v, job.Workspace, v.Caller.User, earlier.Image)
 	}
-	return earlier.ImageDigest, nil
+
+	return "", model.Errorf(model.CodeConflict,
+		"can't rerun %s: the version of image %s that it used was replaced, or isn't available to you",
+		job.Name, earlier.Image).
+		Advise("To use the current version: `berth run --like %s --image %s`", job.Name, model.ShellWord(earlier.Image))
 }
 
 // CheckKept returns an error if a finished job can't start again because its saved or imported image was replaced and

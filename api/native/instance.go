@@ -65,6 +65,7 @@ func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *insta
 func getInstance(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Instance, error) {
 	shown := presentWithPrice(v, inst)
 	addTaskWarnings(v, shown)
+	addChangesSinceLastRun(v, inst, shown)
 	if v.CheckOwner(inst) == nil {
 		shown.PinnedImage = images.DescribePin(v, inst)
 		shown.StartDir = startDirOf(v, inst)

@@ -80,6 +80,8 @@ func updateCommand(v *api.View, inst *model.Instance, req *model.UpdateInstanceR
 		WebUsers:      req.WebUsers,
 		Keep:          req.Keep,
 		MaxParallel:   req.MaxParallel,
+
+		RecordsEnvChange: len(spec.Env) > 0,
 	}
 
 	if req.Description.Set {
@@ -128,6 +130,17 @@ func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
 	isStale := err == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex
 	if isStale {
 		return nil
+	}
+
+	// A client that sets a deadline must not believe that its work is safe until then.
+	const postpone = "use POST /instances/{id}/keep, or set keep or to_be_deleted_at"
+	if err := api.RefuseChanges(ctx, shown, postpone, "expires_at", "kept_until"); err != nil {
+		return err
+	}
+	if sent.ModifyIndex == 0 { // ends_at also moves while the instance stays the same
+		if err := api.RefuseChanges(ctx, shown, "set max_duration or idle_timeout", "ends_at"); err != nil {
+			return err
+		}
 	}
 
 	if err := api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "status"); err != nil {

@@ -143,7 +143,44 @@ func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
 
 // addNextStart adds the changed settings that won't take effect until the instance's next start.
 func addNextStart(v *api.View, inst *model.Instance) {
-	inst.NextStart = v.ChangesAtNextStart(inst)
+	setNextStart(v, inst, v.ChangesAtNextStart(inst))
+}
+
+// addChangesSinceLastRun is like addNextStart for an instance whose latest run has ended. Lists do without it, because
+// they can have thousands of finished jobs. shown is inst as clients see it.
+func addChangesSinceLastRun(v *api.View, inst, shown *model.Instance) {
+	part, run := latestRunOf(v, inst)
+	if run == nil || !run.Phase.IsTerminal() || inst.IsSetup() || inst.Group != "" {
+		return
+	}
+
+	job := state.JobOf(v, inst)
+	next := part.WithTimeLimits(v.Workspace(inst.Workspace))
+	if job.JobArray != nil {
+		next.Resources = job.Resources // an ended task has those of its run
+	}
+
+	changes := next.ChangesSince(run, part.FailoverAfter)
+	if job.EnvChanges.HidesEnvOf(run) {
+		changes = append(changes, model.Change{Flag: "env", Item: "(changed)"})
+	}
+	setNextStart(v, shown, changes)
+}
+
+// latestRunOf returns an instance and its latest run. For a gang, it returns those of the first rank. The run is nil
+// if there is none, as for an array.
+func latestRunOf(v *api.View, inst *model.Instance) (*model.Instance, *model.Run) {
+	if inst.IsGang() {
+		if rank := state.InstanceOrTask(v, model.RankRef(inst.ID, 0)); rank != nil {
+			inst = rank
+		}
+	}
+	return inst, v.Run(inst.Run)
+}
+
+// setNextStart sets inst.NextStart to what the caller can see of changes.
+func setNextStart(v *api.View, inst *model.Instance, changes []model.Change) {
+	inst.NextStart = changes
 	projectTitle := func(id any) string {
 		if p := v.Project(fmt.Sprint(id)); p != nil {
 			return p.Title

@@ -13,6 +13,7 @@ import (
 	"berth/cluster/transfer"
 	"berth/model"
 	"berth/model/sealedenv"
+	"berth/model/setupcache"
 	"berth/state"
 )
 
@@ -49,10 +50,18 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		return nil, model.InvalidField("job_array", "%s is a task in an array; specify the array instead", job.Name)
 	}
 
+	if err := checkTaskEnvKnown(v, job); err != nil {
+		return nil, err
+	}
+
 	part := job
 	job = originalOf(v, part)
 	if err := checkRepeatable(ctx, v, job); err != nil {
 		return nil, err
+	}
+	if in.Body.Image != "" && (setupcache.IsImage(job.Spec.Image) || setupcache.IsImage(in.Body.Image)) {
+		return nil, model.InvalidField("image", "can't be changed from or to an image that a setup builds").
+			Advise("Change the image in berth.yaml, and submit the job again with `berth run`")
 	}
 	if err := checkGPUOptions(&in.Body.Resources, &job.Resources); err != nil {
 		return nil, err
@@ -83,7 +92,11 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	// is one, and otherwise the original's.
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
-	cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job)
+	if in.Body.Image == "" {
+		cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job)
+	} else {
+		cmd.Spec.ImageDigest, err = images.Pin(ctx, v, job.Workspace, v.Caller.User, in.Body.Image)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +108,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 }
 
 // originalOf returns a job as it was submitted. Given a rank, it returns the whole gang. Given an array's task, it
-// returns a standalone job with the task's parameter values.
+// returns a standalone job with the task's parameter values, and the settings that the task ran with.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	if gang := v.Instance(job.Group); gang != nil {
 		job = gang
@@ -108,9 +121,30 @@ func originalOf(v *api.View, job *model.Instance) *model.Instance {
 		original.Spec = array.TaskSpec(array.JobArray.ValuesOf(job.ID))
 		original.JobArray = nil
 		original.Budget = nil
+
+		// The array's settings may have been changed since, to retry other tasks.
+		if _, run := latestRunOf(v, job); run != nil && !run.Times.Running.IsZero() {
+			ran := original.AsStartedIn(run)
+			original.Spec = ran.Spec
+			original.Spec.ImageDigest = run.Spec.ImageDigest
+			original.Resources = ran.Resources
+		}
 	}
 	original.Spec.Upload = cmp.Or(original.Spec.Upload, original.Code)
 	return &original
+}
+
+// checkTaskEnvKnown returns an error if job is a task, or a rank of one, that ran with variables that are no longer known.
+func checkTaskEnvKnown(v *api.View, job *model.Instance) error {
+	array := v.Instance(job.Array)
+	_, run := latestRunOf(v, job)
+	if array == nil || run == nil || !array.EnvChanges.HidesEnvOf(run) {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict,
+		"can't rerun %s as it ran: the environment variables of %s were changed afterward", job.Name, array.Name).
+		Advise("To use the current ones, run `berth run --like %s`, and choose the task's values with --sweep or --array",
+			array.Name)
 }
 
 // getSource returns a job's image, command and code. A caller who neither owns the job nor manages its workspace sees
@@ -206,10 +240,14 @@ func againCommand(job *model.Instance, req *model.AgainRequest) *state.CreateIns
 		cmd.Budget = req.Budget.Value
 	}
 
+	cmd.Template.Variables = maps.Clone(job.Template.Variables)
 	if len(req.Command) > 0 {
 		cmd.Spec.Command = req.Command
-		cmd.Template.Variables = maps.Clone(job.Template.Variables)
 		delete(cmd.Template.Variables, "command") // it holds the old command
+	}
+	if req.Image != "" {
+		cmd.Spec.Image = req.Image
+		delete(cmd.Template.Variables, "image")
 	}
 	return cmd
 }

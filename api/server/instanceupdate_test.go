@@ -49,7 +49,9 @@ func TestUpdateInstance(t *testing.T) {
 	for body, says := range map[string]string{
 		`{"image":"other"}`: "image: can't be changed",
 		`{"env":[{"name":"BERTH_SSH_KEY","value":"ssh-ed25519 A"}]}`: "is reserved", `{"owner":"bob"}`: "owner: can't be changed",
-		`{"status":"RUNNING"}`: "start, stop or delete", `{"colour":"red"}`: "colour", `{"resources":{"gpus":1}}`: "resources.gpus",
+		`{"expires_at":"2030-01-01T00:00:00Z"}`: "expires at: can't be changed", `{"kept_until":"2030-01-01T00:00:00Z"}`: "kept until: can't be changed",
+		`{"ends_at":"2030-01-01T00:00:00Z"}`: "ends at: can't be changed",
+		`{"status":"RUNNING"}`:               "start, stop or delete", `{"colour":"red"}`: "colour", `{"resources":{"gpus":1}}`: "resources.gpus",
 		`{"priority":null}`: "priority", `{"resources":{"gpu_count":null}}`: "resources.gpu_count", `{"name":"A B"}`: "name", `{"project":"none"}`: "not found in workspace",
 		`{"resources":{"storage_mib":99}}`: "can't shrink", `{"resources":{"memory_mib":1}}`: "memory_mib",
 		`{"idle_timeout_seconds":600}`: "without GPUs",

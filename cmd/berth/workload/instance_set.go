@@ -210,8 +210,12 @@ func nextStartText(i *model.Instance) string {
 	if len(i.NextStart) == 0 {
 		return ""
 	}
-	restart := "berth restart " + i.JobName()
-	return strings.Join(output.Map(i.NextStart, changeText), ", ") + " (to apply now: " + restart + ")"
+
+	changes := strings.Join(output.Map(i.NextStart, changeText), ", ")
+	if i.LatestRun != nil && i.LatestRun.Phase.IsTerminal() {
+		return changes
+	}
+	return changes + " (to apply now: berth restart " + i.JobName() + ")"
 }
 
 // changeText describes a change, such as "idle-timeout 1h → 2h" or "env LR".

@@ -24,7 +24,9 @@ func (r *runFlags) runLike(
 	}
 
 	// Reject flags for settings that are always copied from the original job.
-	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget", "access"}
+	allowed := []string{
+		"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "image", "array", "sweep", "budget", "access",
+	}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
 	}
@@ -37,7 +39,7 @@ func (r *runFlags) runLike(
 	})
 	if len(rejected) > 0 {
 		return cli.Usagef("can't combine --like with %s", strings.Join(rejected, " or ")).
-			Advise("With --like, you can only change the command, resources, access and array or sweep settings")
+			Advise("With --like, you can only change the command, image, resources, access and array or sweep settings")
 	}
 
 	original, err := findJob(ctx, cl, r.like)
@@ -54,6 +56,7 @@ func (r *runFlags) runLike(
 	implyOneGPU(&r.request.Resources)
 	request := model.AgainRequest{
 		Name:      cmp.Or(name, r.request.Name),
+		Image:     r.request.Image,
 		Command:   programArguments(command),
 		Resources: r.request.Resources,
 		Budget:    r.array.budget,

@@ -142,7 +142,9 @@ function NextStart({ instance }: { instance: Instance }) {
 
   // A gang is a group of jobs that start and stop together. Nothing else has a size.
   const isGang = !!instance.size;
-  const advice = isGang ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.";
+  const restart = isGang ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.";
+  const hasEnded = instance.status !== "RUNNING" && instance.status !== "PENDING";
+  const advice = hasEnded ? "They apply at the next start." : restart;
 
   return (
     <p role="status">
