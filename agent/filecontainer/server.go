@@ -46,8 +46,9 @@ const (
 	idleTime = 5 * time.Second
 	// minOpenTime is how long a user has to send the first request, even if others are waiting for a container.
 	minOpenTime = time.Second
-	// lockTimeout is how long a request waits for the disk's last run to release it.
-	lockTimeout   = 30 * time.Second
+	// lockTimeout is how long a request waits for the disk's last run to release it. That takes minutes if the run
+	// has written very many files, so this is as long as the agent allows for it.
+	lockTimeout   = 10 * time.Minute
 	lockInterval  = 100 * time.Millisecond
 	removeTimeout = time.Minute
 	retryInterval = time.Second
