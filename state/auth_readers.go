@@ -87,6 +87,15 @@ func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)
 }
 
+// AreCollectedOpenTo is like IsOpenTo, for the collected results (see CanReadCollected).
+func AreCollectedOpenTo(in memdb.Reader, user string, x model.Owned) bool {
+	if !IsOpenTo(in, user, x) {
+		return false
+	}
+	inst := instanceOfResults(in, x)
+	return inst.Owner == user || inst.SharesCollected
+}
+
 // isSharedByOwner reports whether inst's results are shared with the workspace, and the current command comes from the
 // owner in person. Code in one of the owner's containers can't make that decision for them.
 func (t *entryTx) isSharedByOwner(inst *model.Instance) bool {

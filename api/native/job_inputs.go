@@ -150,12 +150,12 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 			return model.Errorf(model.CodeDenied, "the volume for %s now belongs to another job or user", c.title)
 		}
 
-		// Pass on only the results that a user chose, even between one user's jobs. withheld is set if the job also
-		// has results that berth collected from its working directory by itself.
-		withheld := false
-		write := func(ctx context.Context, w io.Writer) (err error) {
-			const withCollected = false
-			withheld, err = copyResults(ctx, w, c.files.open(withCollected), withCollected)
+		withCollected := state.AreCollectedOpenTo(v, v.Caller.User, volume)
+		write := func(ctx context.Context, w io.Writer) error {
+			withheld, err := copyResults(ctx, w, c.files.open(withCollected), withCollected)
+			if err == nil && withheld {
+				return privateResultsError(v, volume)
+			}
 			return err
 		}
 		if volume.Owner != v.Caller.User {
@@ -168,8 +168,15 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 		if err := bundle.AddArchive(name, func(w io.Writer) error { return write(ctx, w) }); err != nil {
 			return err
 		}
-		if withheld {
-			bundle.Skip(name, "files from a job's working directory are passed on only if it names them with --results")
+
+		// Files that the job wrote elsewhere aren't results, but the user may have expected them to be.
+		outputs := v.OutputsOf(volume)
+		if outputs.IsIncomplete && !outputs.HasAllChosen {
+			leftOut := unnamedFiles
+			if withCollected {
+				leftOut = outputs.LeftOut
+			}
+			bundle.Skip(name, leftOut+" (not among the job's results)")
 		}
 	}
 	return nil
@@ -179,7 +186,11 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 func explainMissingInput(v *api.View, run *model.Run, job *model.Instance, err error) error {
 	cause := model.ErrorOf(err)
 	name := v.Instance(cmp.Or(run.JobID(), run.Instance)).Name
-	return model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message).
+	failure := model.Errorf(cause.Code, "can't read results from %s: %s", job.Name, cause.Message)
+	if cause.Code == model.CodeDenied && cause.Advice != "" {
+		return failure.Advise("%s", cause.Advice)
+	}
+	return failure.
 		Advise("Once `berth job results %s` succeeds, run `berth start %s` (or remove the dependencies with `berth set %s --after none`)",
 			job.Name, name, name)
 }

@@ -149,14 +149,8 @@ func findResults(v *api.View, id string) (*results, error) {
 		outputs := v.OutputsOf(volume)
 		switch {
 		case withheld:
-			jobName := volume.Name
-			if job := v.Instance(volume.Job); job != nil {
-				jobName = job.Name
-			}
-			return model.Errorf(model.CodeDenied,
-				"results are incomplete: the files from the job's working directory are private").
-				Advise("To share them, ask %s to run: berth set %s --access results=members", volume.Owner, jobName)
-		case outputs.Shortfall != "":
+			return privateResultsError(v, volume)
+		case outputs.Shortfall != "" && !outputs.HasCollected: // the next case can name collected files
 			return model.Errorf(model.CodeConflict, "results are incomplete: %s", outputs.Shortfall).
 				Advise("To download the rest: `berth cp %s:PATH DIRECTORY`", volume.Name)
 		case outputs.IsIncomplete && !outputs.HasAllChosen:
@@ -167,6 +161,16 @@ func findResults(v *api.View, id string) (*results, error) {
 	}
 	found.write = withoutSecrets(secrets, found.write)
 	return found, nil
+}
+
+// privateResultsError says that a volume has collected files that their owner hasn't shared.
+func privateResultsError(v *api.View, volume *model.Volume) error {
+	jobName := volume.Name
+	if job := v.Instance(volume.Job); job != nil {
+		jobName = job.Name
+	}
+	return model.Errorf(model.CodeDenied, "results are incomplete: the files from the job's working directory are private").
+		Advise("To share them, ask %s to run: berth set %s --access results=members", volume.Owner, jobName)
 }
 
 // copyResults writes the results from a node or a backup to w. Unless withCollected is set, it leaves out the files that
@@ -231,13 +235,13 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		return func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, pathOf(withCollected), w) }
 	}
 	measureOnNode := func(ctx context.Context, withCollected bool) (model.ResultsSize, error) {
-		ctx, cancel := context.WithTimeout(ctx, measureTimeout)
-		defer cancel()
-
-		id, err := files.open(ctx)
+		id, err := files.open(ctx) // waits for a run that has just ended to release the volume
 		if err != nil {
 			return model.ResultsSize{}, err
 		}
+
+		ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+		defer cancel()
 		return files.agent.MeasureResults(ctx, id, pathOf(withCollected))
 	}
 

@@ -364,6 +364,7 @@ var enums = map[string][]string{
 		"keep",
 		"force",
 		"initial",
+		"setup",
 	},
 	"berth/state.Entrance": {
 		"exec",

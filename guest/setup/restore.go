@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"berth/internal/durablefile"
+	"berth/runtime/archive"
 )
 
 // A setup's outputs are the files that its scripts created, changed or deleted. They're stored in the setup's image,
@@ -85,7 +86,9 @@ func (l layout) applyManifest(previous *manifest) error {
 		r.recordedVersions[string(out.Path)] = out.Version
 	}
 
-	removeObsolete(previous, &built)
+	if r.firstRestore {
+		l.removeObsolete(previous, &built)
+	}
 	for _, out := range built.Outputs {
 		if err := r.restoreOutput(out); err != nil {
 			return err
@@ -104,7 +107,13 @@ func (l layout) applyManifest(previous *manifest) error {
 }
 
 // removeObsolete deletes the files and symlinks that the previous setup created and the current one doesn't.
-func removeObsolete(previous, current *manifest) {
+func (l layout) removeObsolete(previous, current *manifest) {
+	synced := archive.Manifest{}
+	if root, err := os.OpenRoot(l.dataDir()); err == nil {
+		synced = archive.LoadManifest(root, archive.BasePath(filepath.Base(l.workDir)))
+		_ = root.Close() // only a handle: no data is lost
+	}
+
 	currentKinds := map[string]outputKind{}
 	for _, out := range current.Outputs {
 		currentKinds[string(out.Path)] = out.Kind
@@ -117,6 +126,10 @@ func removeObsolete(previous, current *manifest) {
 		}
 		if !out.createdBySetup() {
 			continue // the setup only changed this file, so it's part of the user's project
+		}
+		relPath, inProject := strings.CutPrefix(name, l.projectDir+"/")
+		if inProject && synced[filepath.Join(filepath.Base(l.workDir), relPath)] != "" {
+			continue // the user has since added it to the project, as with a lock file
 		}
 
 		// Delete the file only if the user hasn't edited it. A directory's version never matches, so directories stay,

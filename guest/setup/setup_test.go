@@ -248,7 +248,7 @@ func TestUnreadableFileInPlaceOfAnOutputStays(t *testing.T) {
 		defer unix.Setfsuid(0) //nolint:errcheck // the call never reports an error
 	}
 
-	removeObsolete(&manifest{Outputs: []output{{Path: []byte("out"), Kind: kindDirectory}}}, &manifest{})
+	layout{}.removeObsolete(&manifest{Outputs: []output{{Path: []byte("out"), Kind: kindDirectory}}}, &manifest{})
 	if !exists("out") {
 		t.Error("the user's file was deleted")
 	}

@@ -13,6 +13,9 @@ import (
 	"berth/internal/platform"
 )
 
+// Every copy follows one rule, in both directions: it discards no content. It doesn't matter who wrote the file that's
+// being replaced. Even an earlier copy may be the last one left, if its source has since been overwritten.
+
 // replaceWithBackup backs up a file and calls create to replace it. It returns the backup's name, even after an error,
 // or "" if the content didn't change. create must not write to the file in place, because the backup may be a hard link.
 func replaceWithBackup(root *os.Root, name string, create func() error) (backup string, err error) {
@@ -23,7 +26,7 @@ func replaceWithBackup(root *os.Root, name string, create func() error) (backup 
 
 	createErr := create()
 	if hasSameContent(root, name, backup) {
-		// The user's content is still in place, whether or not create succeeded, so the backup is redundant.
+		// The old content is still in place, whether or not create succeeded, so the backup is redundant.
 		removeErr := root.Remove(backup)
 		return "", cmp.Or(createErr, removeErr)
 	}
@@ -95,13 +98,28 @@ func hasSameContent(root *os.Root, a, b string) bool {
 	if os.SameFile(infoA, infoB) {
 		return true
 	}
+	return startsWith(root, a, b)
+}
 
-	sumA, errA := hashContent(root, a)
-	sumB, errB := hashContent(root, b)
+// startsWith reports whether regular file a starts with the whole content of regular file b. It returns false if it
+// can't read both.
+func startsWith(root *os.Root, a, b string) bool {
+	infoA, errA := root.Lstat(a)
+	infoB, errB := root.Lstat(b)
+	if errA != nil || errB != nil {
+		return false
+	}
+	if !infoA.Mode().IsRegular() || !infoB.Mode().IsRegular() || infoA.Size() < infoB.Size() {
+		return false
+	}
+
+	sumA, errA := hashStart(root, a, infoB.Size())
+	sumB, errB := hashStart(root, b, infoB.Size())
 	return errA == nil && errB == nil && bytes.Equal(sumA, sumB)
 }
 
-func hashContent(root *os.Root, name string) ([]byte, error) {
+// hashStart hashes the first size bytes of a file.
+func hashStart(root *os.Root, name string, size int64) ([]byte, error) {
 	file, err := root.OpenFile(name, platform.ReadFlags, 0)
 	if err != nil {
 		return nil, err
@@ -109,6 +127,6 @@ func hashContent(root *os.Root, name string) ([]byte, error) {
 	defer file.Close()
 
 	sum := sha256.New()
-	_, err = io.Copy(sum, file)
+	_, err = io.CopyN(sum, file, size)
 	return sum.Sum(nil), err
 }

@@ -7,11 +7,6 @@ import (
 	"strings"
 )
 
-// A copy into a container must not destroy work that was done there. But people also copy the same file in again and
-// again, and a backup each time would fill the volume. So each unpacked file gets a stamp, an extended attribute with
-// its size and modification time. A file that no longer matches its stamp, or has none, was written in the container.
-// A file from another container also has its origin in its stamp (see origin.go).
-
 // maxNamedBackups limits how many backups a notice names.
 const maxNamedBackups = 5
 
@@ -24,8 +19,8 @@ type keptEdits struct {
 // UnpackInContainer unpacks an archive into a directory of the container that it's called in. The archive is trusted,
 // because its sender can already run any command there.
 //
-// A file that was written in the container is kept as NAME.~N~ if it's replaced with different content. notice tells
-// the user about such backups. It's empty if there are none, and is valid even after an error.
+// A replaced file is kept as NAME.~N~ (see backupfile.go). notice tells the user about such backups. It's empty if there
+// are none, and is valid even after an error.
 func UnpackInContainer(r io.Reader, dir string) (notice string, err error) {
 	edits := &keptEdits{}
 	options := Options{Trusted: true, Skip: func(*tar.Header, string) {}}
@@ -34,14 +29,14 @@ func UnpackInContainer(r io.Reader, dir string) (notice string, err error) {
 		return "", err
 	}
 
-	notice = "Replaced files that came from elsewhere or were changed in the instance; its versions are now " + strings.Join(edits.named, ", ")
+	notice = "Replaced files in the instance; the earlier versions are now " + strings.Join(edits.named, ", ")
 	if more := edits.count - len(edits.named); more > 0 {
 		notice += fmt.Sprintf(" and %d more", more)
 	}
 	return notice, err
 }
 
-// createKeepingEdits is like create. In a container, it first backs up an existing file that was written there.
+// createKeepingEdits is like create. In a container, it first backs up an existing file.
 func (u *unpacker) createKeepingEdits(name string, entry *tar.Header) error {
 	create := func() error { return u.create(name, entry) }
 	if u.edits == nil || entry.Typeflag == tar.TypeDir {
@@ -49,7 +44,7 @@ func (u *unpacker) createKeepingEdits(name string, entry *tar.Header) error {
 	}
 
 	existing, err := u.root.Lstat(name)
-	if err != nil || !isFileOrSymlink(existing) || hasStamp(u.root, name, existing, entry.PAXRecords[originRecord]) {
+	if err != nil || !isFileOrSymlink(existing) {
 		return create()
 	}
 

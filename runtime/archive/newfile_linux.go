@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"berth/internal/platform"
 )
 
 // addFile adds a regular file with an entry's content and modification time. The file only gets its name once it's
@@ -37,9 +35,6 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 	if err := setTime(f, entry.ModTime); err != nil {
 		return err
 	}
-	if u.edits != nil {
-		stamp(f, entry.PAXRecords[originRecord])
-	}
 
 	// link gives the unnamed file a name in dir. It can't overwrite an existing file.
 	link := func(name string) error {
@@ -57,41 +52,6 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		return u.replace(name, link)
 	}
 	return err
-}
-
-// stampAttribute is the extended attribute that holds a file's stamp (see edits.go).
-const stampAttribute = "user.berth.copied"
-
-// stamp records a new file's size and modification time, and its origin if it's from another container. A failure only
-// costs an unnecessary backup later.
-func stamp(f *os.File, origin string) {
-	if info, err := f.Stat(); err == nil {
-		_ = unix.Fsetxattr(int(f.Fd()), stampAttribute, []byte(stampText(info, origin)), 0)
-	}
-}
-
-func stampText(info fs.FileInfo, origin string) string {
-	if origin == "" {
-		return ResultVersion(info)
-	}
-	return ResultVersion(info) + " " + origin
-}
-
-// hasStamp reports whether a file is unchanged since it was stamped, and came from origin or from the user's machine.
-func hasStamp(root *os.Root, name string, info fs.FileInfo, origin string) bool {
-	if !info.Mode().IsRegular() {
-		return false
-	}
-	f, err := root.OpenFile(name, platform.ReadFlags, 0)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = f.Close() }() // nothing was written
-
-	want := stampText(info, origin)
-	got := make([]byte, len(want))
-	n, err := unix.Fgetxattr(int(f.Fd()), stampAttribute, got)
-	return err == nil && (string(got[:n]) == want || string(got[:n]) == ResultVersion(info))
 }
 
 // setTime sets the access and modification times of an open file.

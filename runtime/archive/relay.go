@@ -65,9 +65,6 @@ func (u *unpacker) writeEntry(out *tar.Writer, relPath string, entry *tar.Header
 		ModTime:  entry.ModTime,
 		Mode:     int64(entry.FileInfo().Mode().Perm()),
 	}
-	if u.Origin != "" && entry.Typeflag == tar.TypeReg {
-		header.PAXRecords = map[string]string{originRecord: originHash(u.Origin, relPath)}
-	}
 
 	if err := out.WriteHeader(header); err != nil {
 		return err

@@ -47,16 +47,14 @@ type ResultList struct {
 	onBackup func(name, backup string)
 
 	// isPlainCopy is set for a download that isn't a job's results. Uploads include its files, so the list only gets
-	// those that replace others. The next copy then knows that they need no backup, and most copies leave no list.
+	// the backups, and most copies leave no list.
 	isPlainCopy bool
-
-	// origin is what's being downloaded (see Options.Origin). It's the directory, unless isSingleFile is set.
-	origin       string
-	isSingleFile bool
+	// isClaimed is set if the download has all the results of the list's source (see Claim).
+	isClaimed bool
 }
 
-// OpenResultList loads the directory's list, or starts a new one. When a download replaces a file that the user wrote
-// or edited, onBackup is called with the name of the backup.
+// OpenResultList loads the directory's list, or starts a new one. When a download backs up a file that it replaces,
+// onBackup is called with the name of the backup.
 func OpenResultList(root *os.Root, onBackup func(name, backup string)) *ResultList {
 	return &ResultList{root: root, files: LoadManifest(root, ResultListName), onBackup: onBackup}
 }
@@ -85,87 +83,62 @@ func SaveFile(file string, onBackup func(name, backup string), create func() err
 	return errors.Join(addErr, list.Save())
 }
 
-// add calls create to write the named file, and records the file in the list. If create would replace the user's
-// content, add makes a backup first. create must not write to an existing file in place, because the backup may be a
-// hard link to that file.
+// add calls create to write the named file, and records the file in the list. It backs up a file that create replaces.
+// create must not write to an existing file in place, because the backup may be a hard link to that file.
 func (l *ResultList) add(name string, create func() error) error {
 	existing, err := l.root.Lstat(name)
-	replacesFile := err == nil && isFileOrSymlink(existing)
-	if l.isPlainCopy && !replacesFile {
-		return create()
-	}
-	if err != nil {
-		return l.createAndRecord(name, "", create) // there's nothing to replace
-	}
-
-	// An unchanged result from an earlier download needs no backup. An earlier backup is listed just like a result,
-	// but doesn't count as one, because it holds the user's content.
-	listed, current := l.files[name], ResultVersion(existing)
-	isBackup := backupSuffix.MatchString(name)
-	unchanged := listed == current || listed == replacedMark+current
-	if unchanged && replacesFile && !isBackup && l.listedOrigin(name) != l.newOrigin(name) {
-		return l.replaceOtherDownload(name, create)
-	}
-	if listed == current && !isBackup {
-		if l.isPlainCopy {
-			return l.createAndRecord(name, replacedMark, create)
+	if err != nil { // there's nothing to replace
+		if err := create(); err != nil {
+			return err
 		}
-		return l.createAndRecord(name, "", create)
+		l.recordResult(name, "")
+		return nil
 	}
 
 	// Only files and symlinks get replaced: create keeps an existing directory, and fails for a device or a pipe.
-	if !replacesFile {
+	if !isFileOrSymlink(existing) {
 		return create()
 	}
 
-	// An earlier download already backed up the user's file, and its replacement is unchanged.
-	if listed == replacedMark+current {
-		return l.createAndRecord(name, replacedMark, create)
+	listed, current := l.files[name], ResultVersion(existing)
+	backup, err := replaceWithBackup(l.root, name, create)
+
+	// People download a running job's results again and again. A log that has only grown still has all of its earlier
+	// version, and TensorBoard would read a backup as one more log.
+	isEarlierResult := listed == current || listed == replacedMark+current
+	if backup != "" && err == nil && isEarlierResult && startsWith(l.root, name, backup) {
+		err = l.root.Remove(backup)
+		backup = ""
 	}
 
-	// The user wrote or edited this file.
-	return l.replaceUsersFile(name, create)
-}
-
-// createAndRecord calls create and, if that succeeds, records the file.
-func (l *ResultList) createAndRecord(name, prefix string, create func() error) error {
-	if err := create(); err != nil {
-		return err
-	}
-	l.record(name, prefix)
-	l.recordOrigin(name)
-	return nil
-}
-
-// replaceOtherDownload backs up a file that was downloaded from somewhere else, and calls create to replace it. It
-// deletes the backup if the content didn't change.
-func (l *ResultList) replaceOtherDownload(name string, create func() error) error {
-	prefix := ""
-	if l.isPlainCopy || strings.HasPrefix(l.files[name], replacedMark) {
-		prefix = replacedMark
+	switch {
+	case err != nil && backup == "": // the file wasn't replaced
+	case listed == current:
+		l.recordResult(name, "")
+	case isEarlierResult, backup != "":
+		l.recordResult(name, replacedMark)
 	}
 
-	backup, err := replaceWithBackup(l.root, name, func() error { return l.createAndRecord(name, prefix, create) })
 	if backup != "" {
+		// List the backup so that uploads skip it. An ignore rule that matches name wouldn't match the backup.
 		l.record(backup, "")
 		l.onBackup(name, backup)
 	}
 	return err
 }
 
-// replaceUsersFile backs up a file and calls create to replace it. It deletes the backup if the content didn't change.
-func (l *ResultList) replaceUsersFile(name string, create func() error) error {
-	backup, err := replaceWithBackup(l.root, name, create)
-	if backup == "" {
-		return err
+// recordResult is like record, for a file that has just been downloaded. It does nothing for a plain copy.
+func (l *ResultList) recordResult(name, prefix string) {
+	if l.isPlainCopy {
+		return
 	}
 
-	l.record(name, replacedMark)
-	l.recordOrigin(name)
-	// List the backup so that uploads skip it. An ignore rule that matches name wouldn't match the backup.
-	l.record(backup, "")
-	l.onBackup(name, backup)
-	return err
+	l.record(name, prefix)
+	if l.isClaimed {
+		delete(l.files, originKeyPrefix+name)
+	} else {
+		l.files[originKeyPrefix+name] = "other"
+	}
 }
 
 // record adds a file to the list, with prefix in front of its current version.

@@ -19,6 +19,9 @@ const (
 	// sourceKey is the result list entry that says where the results came from. It's an absolute path, so it can't
 	// collide with a file's entry.
 	sourceKey = "/source"
+	// originKeyPrefix and a file's name are an entry that marks a result that was downloaded by itself, and so may not be
+	// from the list's source.
+	originKeyPrefix = "/origin/"
 	// nestedVersion is what the list stores for a subdirectory that has its own list, such as the directory of one task
 	// in a job array.
 	nestedVersion = "results"
@@ -38,7 +41,7 @@ func (l *ResultList) Claim(source string) (movedTo string, err error) {
 	}
 
 	l.files[sourceKey] = source
-	l.origin = source
+	l.isClaimed = true
 	return movedTo, nil
 }
 

@@ -19,7 +19,7 @@ func TestResultsKeepTheUsersFiles(t *testing.T) {
 	for _, step := range []struct{ what, edit, result, backup string }{
 		{"the user's file has the same content", "mine", "mine", ""},
 		{"it's still the user's", "", "epoch 1", "log.~1~"},
-		{"a result replaces a result", "", "epoch 1, 2", ""},
+		{"a result has grown", "", "epoch 1, 2", ""},
 		{"the user edited the result", "notes", "again", "log.~2~"},
 	} {
 		if step.edit != "" {

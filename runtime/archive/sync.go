@@ -3,7 +3,6 @@ package archive
 import (
 	"archive/tar"
 	"cmp"
-	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -40,7 +39,8 @@ type Policy string
 const (
 	KeepChanges Policy = "keep"    // leave them alone, and report a conflict
 	Force       Policy = "force"   // overwrite or delete them
-	Initial     Policy = "initial" // unpack like any other archive, and only record the base
+	Initial     Policy = "initial" // replace them with a backup, as any other archive does
+	BeforeSetup Policy = "setup"   // like KeepChanges, but overwrite the changes of a setup that's about to run again
 )
 
 const (
@@ -141,8 +141,15 @@ func (s *Sync) writeHeaders(w *tar.Writer, dir string) error {
 type syncer struct {
 	u        *unpacker
 	policy   Policy
+	dir      string // the synced directory
 	basePath string
 	base     Manifest
+	// fromSetup has the versions that a setup gave to files, or "" for those it deleted. It's only used by BeforeSetup.
+	fromSetup Manifest
+
+	// These are the changes that have been received, but not applied yet (see sync_stage.go).
+	deleted []string
+	staged  []stagedEntry
 }
 
 // applyRecords acts on the records in a global header, which can start a sync or delete a path.
@@ -151,15 +158,20 @@ func (u *unpacker) applyRecords(records map[string]string) {
 		u.sync = &syncer{
 			u:        u,
 			policy:   Policy(records[policyRecord]),
+			dir:      dir,
 			basePath: BasePath(dir),
 			base:     LoadManifest(u.root, BasePath(dir)),
 		}
 		u.content = sha256.New()
 		u.sync.sweepReplaced(dir) // clean up the old files that the previous sync kept
+		u.sync.clearStage()
+		if u.sync.policy == BeforeSetup {
+			u.sync.fromSetup = readSetupVersions(u.root, dir)
+		}
 	}
 
 	if name := records[deleteRecord]; name != "" && u.sync != nil {
-		u.sync.delete(name)
+		u.sync.deleted = append(u.sync.deleted, name)
 	}
 }
 
@@ -197,29 +209,25 @@ func (s *syncer) delete(name string) {
 	}
 }
 
-// add unpacks an entry, unless that would overwrite a change made at the destination.
+// add receives an entry. An initial sync unpacks it right away, and any other stages it.
 func (s *syncer) add(name string, entry *tar.Header) error {
 	u := s.u
-	staged := name
 	if s.policy != Initial {
-		if !s.isReachable(name) {
-			return nil
-		}
-		// Receiving a file takes time, so stage it under a temporary name and check for conflicts afterward.
-		staged = path.Join(path.Dir(name), ".berth-"+rand.Text())
+		return s.stage(name, entry)
+	}
+
+	// As in any sync, a file that's unchanged since the last one needs no backup.
+	create := u.createKeepingEdits
+	if s.base[name] != "" && s.canReplace(name, s.versionOf(name)) {
+		create = u.create
 	}
 
 	u.content.Reset()
-	if err := u.createKeepingEdits(staged, entry); err != nil {
+	if err := create(name, entry); err != nil {
 		return err
 	}
-
-	version := contentVersion(entry.FileInfo().Mode(), entry.Linkname, u.content)
-	if s.policy == Initial {
-		s.base[name] = version
-		return nil
-	}
-	return s.install(staged, name, version)
+	s.base[name] = contentVersion(entry.FileInfo().Mode(), entry.Linkname, u.content)
+	return nil
 }
 
 // install moves a staged entry to name and records its version in the base, unless there's a conflict.
@@ -280,7 +288,9 @@ func (s *syncer) canReplace(name, current string) bool {
 		return true
 	}
 	unchanged := current != unknownVersion && current == strings.TrimPrefix(s.base[name], nativeMark)
-	return unchanged && !hasWriter(s.u.root, name)
+	setupVersion, isFromSetup := s.fromSetup[name]
+	onlySetupChanged := isFromSetup && current == setupVersion
+	return (unchanged || onlySetupChanged) && !hasWriter(s.u.root, name)
 }
 
 // remove deletes a file or empty directory, and clears the unpacker's directory caches.

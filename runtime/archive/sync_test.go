@@ -80,6 +80,35 @@ func TestSync(t *testing.T) {
 	runShell(t, there, "test -e p/a") // a download can't delete files
 }
 
+func TestInterruptedSyncChangesNothing(t *testing.T) {
+	here, there := t.TempDir(), t.TempDir()
+	runShell(t, here, "mkdir d; echo 0 | tee a d/f >z")
+	before, err := HashEntries(packCode(t, here, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Unpack(packCode(t, here, &Sync{Policy: Initial}), there, Options{Trusted: true}); err != nil {
+		t.Fatal(err)
+	}
+	const show = "find . | sort; cat p/a p/z .berth-sync/p"
+	want := runShell(t, there, show)
+
+	runShell(t, here, "mv d e; echo 1 | tee a >z")
+	files, err := HashEntries(packCode(t, here, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole := packCode(t, here, Diff(before, files, KeepChanges)).Bytes()
+
+	// The first two blocks say that the archive is a sync.
+	for size := 2 * tarBlock; size < len(whole); size += tarBlock {
+		_, err := Unpack(bytes.NewReader(whole[:size]), there, Options{Trusted: true})
+		if got := runShell(t, there, show); err == nil || got != want {
+			t.Fatalf("after %d bytes: error %v, and files %s", size, err, got)
+		}
+	}
+}
+
 type editingWriter func()
 
 func (edit editingWriter) Write(p []byte) (int, error) { edit(); return len(p), nil }

@@ -31,8 +31,7 @@ type Options struct {
 	// IsCaseSensitive means that the directory's filesystem never treats two spellings as the same name. Unpack then
 	// doesn't check for such collisions, which takes memory in proportion to the number of files.
 	IsCaseSensitive bool
-	// OnBackup, if set, makes Unpack back up the user's files before it replaces them with different content, and is
-	// called for each backup. A ResultList tells the user's files from earlier downloads.
+	// OnBackup, if set, makes Unpack back up the files that it replaces (see backupfile.go), and is called for each backup.
 	OnBackup func(name, backup string)
 	// IsResult marks the archive as a job's results, which later uploads skip. It requires OnBackup.
 	IsResult bool
@@ -40,12 +39,9 @@ type Options struct {
 	// results from a different source, Unpack first moves them to a subdirectory and calls OnSetAside with its name.
 	Source     string
 	OnSetAside func(dir string)
-	// Origin identifies the file or directory that's being copied, as a path with slashes that starts with an ID. An
-	// earlier copy is only replaced without a backup if it has the same origin. Source, if set, takes its place.
-	Origin string
-	// Exclude, if set, reports whether to leave out an entry, given its path relative to the copy. It isn't called for
-	// the copy itself, whose name the caller chose.
-	Exclude func(name string, entry *tar.Header) bool
+	// Rename, if set, returns the path to give an entry instead of name. Both are relative to the copy. It may also change
+	// the entry's Linkname. It isn't called for the copy itself, whose name the caller chose.
+	Rename func(name string, entry *tar.Header) string
 	// Owner, if set, owns the new files, as if that user had unpacked them with a umask of 022.
 	Owner *Owner
 	// Skip is called for each entry that isn't unpacked, with the reason.
@@ -76,10 +72,11 @@ func unpackWith(r io.Reader, dir string, o Options, edits *keptEdits) (Stats, er
 	}
 	defer func() { _ = root.Close() }() // only a handle: no data is lost
 
+	input := &endDetector{r: bufio.NewReaderSize(r, bufferSize)}
 	u := &unpacker{
 		Options: o,
 		root:    root,
-		entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize)),
+		entries: tar.NewReader(input),
 		buffer:  make([]byte, bufferSize),
 		names:   newNameChecker(root),
 		started: time.Now(),
@@ -94,11 +91,11 @@ func unpackWith(r io.Reader, dir string, o Options, edits *keptEdits) (Stats, er
 		err = u.addCopy()
 	}
 
-	// After a sync (see unpacker.sync), save the base, which is the manifest of the files received so far. Save it even
-	// after an error, because some files may already have been replaced.
 	if u.sync != nil {
-		saveErr := u.sync.saveBase()
-		err = cmp.Or(err, saveErr)
+		if err == nil && input.ended {
+			err = fmt.Errorf("read archive: %w", io.ErrUnexpectedEOF)
+		}
+		err = u.sync.finish(err)
 	}
 	return u.stats, err
 }
@@ -107,8 +104,8 @@ func unpackWith(r io.Reader, dir string, o Options, edits *keptEdits) (Stats, er
 //
 //   - A sync updates files that an earlier archive delivered, and can delete them. A global header in a trusted archive
 //     starts it (see sync.go).
-//   - A download, chosen by Options.OnBackup, backs up the user's files with the help of a ResultList.
-//   - Otherwise, each entry is simply created. In a container, edited files are backed up first (see edits.go).
+//   - A download, chosen by Options.OnBackup, backs up the files that it replaces, and keeps a ResultList.
+//   - Otherwise, each entry is simply created. In a container, existing files are backed up first (see edits.go).
 type unpacker struct {
 	Options
 	root    *os.Root
@@ -117,8 +114,6 @@ type unpacker struct {
 	buffer  []byte      // for copying file contents
 	ahead   *tar.Header // the next entry, if finalSize has already read it
 	stats   Stats
-
-	isSingleFile bool // whether the copy is a file, and not a directory
 
 	// dir is the directory of the last regular file, which is kept open for the next one. It's only used on Linux.
 	dir     *os.File
@@ -142,7 +137,6 @@ func (u *unpacker) addCopy() error {
 	}
 
 	if top.Typeflag == tar.TypeReg {
-		u.isSingleFile = true
 		if err := u.listResults(func() error { return u.add(u.Name, top) }); err != nil {
 			return err
 		}
@@ -194,8 +188,6 @@ func (u *unpacker) listResults(addEntries func() error) error {
 
 	u.results = OpenResultList(u.root, u.OnBackup)
 	u.results.isPlainCopy = !u.IsResult
-	u.results.origin = u.Origin
-	u.results.isSingleFile = u.isSingleFile
 	unpackErr := addEntries()
 
 	// Save the list even after an error, so that it covers the files that did arrive.
@@ -284,8 +276,8 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 			name = path.Clean(relPath)
 		}
 
-		if u.Exclude != nil && u.Exclude(name, entry) {
-			continue
+		if u.Rename != nil {
+			name = u.Rename(name, entry)
 		}
 		if err := add(name, entry); err != nil {
 			return fmt.Errorf("copy %q: %w", entry.Name, err)

@@ -24,7 +24,7 @@ type Outcome struct {
 	// Incomplete is set if the user may still want the outputs in LeftOut. It isn't set for outputs that the user left
 	// out on purpose, for example by naming another directory with --results.
 	Incomplete bool
-	// Shortfall says why some files of the --results directory aren't among the results. It's empty if all are.
+	// Shortfall says why some of the files that should be results aren't. It's empty if all are.
 	Shortfall string
 	// HasAllChosen is set along with Incomplete if the results have everything that the user chose, and lack no model.
 	HasAllChosen bool
@@ -47,8 +47,11 @@ func (v *volume) outcomeOf(p *plan, linkErr error) Outcome {
 	}
 	o.HasAllChosen = o.Incomplete && linkErr == nil && p.choice != collected && !v.lacksModel(leftOut)
 
-	if linkErr != nil && p.choice == declaredByFlag {
+	switch {
+	case linkErr != nil:
 		o.Shortfall = DescribeFailure(linkErr)
+	case len(p.unsearched) > 0:
+		o.Shortfall = "there are too many files to search, unless --results names their directory"
 	}
 
 	var warnings []string

@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,15 +25,6 @@ func TestLargeResults(t *testing.T) {
 	run := func(job, files string) {
 		d.Run("run", job, "--image", testdaemon.ImageName, "--cpus", "1", "--memory", "512MiB", "--storage", "4GiB",
 			"--", "sh", "-c", train, files)
-
-		// On a busy machine, the node is still linking the files when it reports the job's end.
-		d.Eventually("the node has released the volume of "+job, func(ctx context.Context) error {
-			volume, err := d.Client.Volumes.Get(ctx, d.runOf(job))
-			if err == nil && volume.IdleMiB == 0 {
-				return errors.New("the volume is still in use")
-			}
-			return err
-		})
 	}
 	wantModel := func(dir string) {
 		t.Helper()
@@ -59,9 +48,13 @@ func TestLargeResults(t *testing.T) {
 	equal(t, "exit code beyond the limits of a search", r.Code, 5)
 	wantText(t, r.Stderr, "Downloading 2 GiB", "results are incomplete: missing ", "samples/")
 	wantModel(dir)
+
+	r = d.submitJob("dependent", "true", "--after", "countless", "--storage", "4GiB")
+	equal(t, "exit code of a job that would get some of the files", r.Code, 5)
+	wantText(t, r.Stderr, "the results of countless are incomplete")
 }
 
-// TestCopyKeepsEdits replaces files in both directions, on a real volume with its extended attributes.
+// TestCopyKeepsEdits replaces files in both directions, on a real volume.
 func TestCopyKeepsEdits(t *testing.T) {
 	t.Parallel()
 	d := newDaemon(t)
@@ -79,10 +72,11 @@ func TestCopyKeepsEdits(t *testing.T) {
 	}
 
 	upload("first\n")
-	equal(t, "notes for an untouched file", upload("second\n"), "")
+	equal(t, "notes for the same content", upload("first\n"), "")
 	d.Execute("box", "echo edit >>/workspace/model.py")
-	wantText(t, upload("third\n"), `"model.py.~1~"`)
-	wantText(t, d.Execute("box", "cat /workspace/model.py.~1~"), "second\nedit")
+	wantText(t, upload("second\n"), `"model.py.~1~"`)
+	wantText(t, upload("third\n"), `"model.py.~2~"`)
+	wantText(t, d.Execute("box", "cat /workspace/model.py.~*"), "first\nedit\nsecond")
 
 	d.Execute("box", "echo edit >>/workspace/model.py")
 	wantText(t, d.RunWithInput("", "cp", "box:model.py", file).Stderr, `your version is now "model.py.~1~"`)

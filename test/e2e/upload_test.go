@@ -53,9 +53,7 @@ func TestUpload(t *testing.T) {
 	equal(t, "the exit code of a job that can never start", r.Code, 5)
 	wantText(t, r.Stderr, "last depends on flaky, which failed with exit code 4", "run berth start flaky")
 	d.Run("start", "flaky")
-	const withoutInputs = `berth: warning: $BERTH_INPUTS is missing "flaky": ` +
-		"files from a job's working directory are passed on only if it names them with --results\n"
-	equal(t, "the output of the last job of the chain", d.Run("wait", "last", "--logs"), withoutInputs+"step\n")
+	equal(t, "the output of the last job of the chain", d.Run("wait", "last", "--logs"), "step\n")
 }
 
 // TestEditLoop syncs to a running and a stopped container, and follows a link to a result.

@@ -215,17 +215,48 @@ func TestCollectedFilesArePrivate(t *testing.T) {
 	})
 }
 
-func TestCollectedFilesAreNoInputs(t *testing.T) {
+func TestCollectedFilesAreInputs(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Workers: 1, Programs: trainers}, func(t *testing.T, r *Rack) {
+		root, worker := r.Hosts[0], r.Hosts[1]
+		root.Berth("workspace", "set", "default", "--access", "results=members")
+		anna := newCheckout(root.AddMember("anna"), "touch train.py")
+		anna.want("run plain --on "+worker.Name+runTrainer+"small", "")
+		anna.want("run named --results out"+runTrainer+"small", "")
+		anna.want("run -d grid --array 0-1"+runTrainer+"hidden", "")
+
+		submit(anna.User, "report", "--after", "plain,named,grid", "--", "collect")
+		wantInputs(anna.User, "report", "named/model.pt=weights", "plain/out/model.pt=weights", "plain/metrics.json",
+			"grid/1/out/model.pt=weights", `skipped.txt="grid/0": .saved/`)
+
+		// Nobody gets the files that the owner hasn't shared, not even an admin, and no job starts without them.
+		bob := newCheckout(root.AddMember("bob"), "true")
+		const after = " --after anna/plain --image " + Image + " -- collect"
+		bob.want("run peek"+after, "exit code.*are private.*berth set plain --access results=members")
+		checkout{root.User, bob.dir}.want("run audit"+after, "exit code.*are private")
+
+		// Once they're shared, they also come from the backup.
+		anna.Await("results backed up", "get", "plain")
+		loseForGood(r, worker)
+		anna.Berth("set", "plain", "--access", "results=members")
+		bob.do("run shared" + after)
+		wantInputs(bob.User, "shared", "plain/out/model.pt=weights")
+	})
+}
+
+// A node can need minutes to release the volume of a job that wrote many files.
+func TestDownloadWaitsForTheVolume(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1, Programs: trainers}, func(t *testing.T, r *Rack) {
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "touch train.py")
-		anna.want("run plain --access results=members"+runTrainer+"small", "")
-		anna.want("run named --results out"+runTrainer+"small", "")
-		submit(anna.User, "report", "--after", "plain,named", "--", "collect")
+		release := r.Hosts[0].Volumes.Block("Unmount")
+		defer release()
+		anna.want("run job"+runTrainer+"small", "")
+		time.Sleep(time.Second)
 
-		wantInputs(anna.User, "report", "named/model.pt=weights", "plain/metrics.json", "names them with --results")
-		if seen := anna.Berth("job", "results", "report", "-"); strings.Contains(seen, "plain/out") {
-			t.Errorf("collected files are inputs: %s", seen)
-		}
+		// Results with many files aren't packed.
+		r.Must(os.RemoveAll(filepath.Join(r.Hosts[0].Dir, "volumes/results")))
+		time.AfterFunc(3*time.Minute, release)
+		anna.wantDownloadSaying("job", withModel, "^Downloading 17 B\n")
 	})
 }

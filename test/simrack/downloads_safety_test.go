@@ -37,12 +37,11 @@ func TestCopyKeepsLocalEdits(t *testing.T) {
 		anna.want("cp box:model.py DIR/model.py", `"model.py.~2~"`)
 		anna.want("run next"+runCheckout, "model.py.~1~, model.py.~2~\nUploaded 2 files ")
 
-		// A file that nobody has touched since the last copy of the same file needs no backup.
+		// An untouched download is kept too, because the instance may no longer have that version.
 		anna.shell("echo newer >../model.py")
-		anna.want("cp DIR/../model.py box:", "^Copied")
-		anna.want("cp box:model.py DIR/model.py", "^Copied")
-		anna.shell("grep -qx newer model.py")
-		anna.wantFiles(".", "data.py model.py model.py.~1~ model.py.~2~")
+		anna.want("cp DIR/../model.py box:", "Copied")
+		anna.want("cp box:model.py DIR/model.py", `"model.py.~3~"`)
+		anna.shell("grep -qx newer model.py; grep -qx first model.py.~3~")
 	})
 }
 
@@ -54,13 +53,18 @@ func TestCopyKeepsEditsInTheInstance(t *testing.T) {
 		time.Sleep(time.Second)
 
 		anna.shell("echo second >model.py; echo second >data.py")
-		anna.want("cp DIR/. box:", `changed in the instance; its versions are now "model.py.~1~"\n`)
+		anna.want("cp DIR/. box:", `earlier versions are now "data.py.~1~", "model.py.~1~"\n`)
 		anna.want("cp box:model.py.~1~ -", "remote")
 
-		anna.shell("echo third >model.py")
-		anna.want("cp DIR/model.py box:", "^Copied")
+		// An edit is kept even if it was made elsewhere and copied in.
+		anna.shell("echo third >../model.py")
+		anna.want("cp DIR/../model.py box:", `"model.py.~2~"`)
+		anna.want("cp box:model.py.~2~ -", "second")
+
+		// The same content needs no backup.
+		anna.want("cp DIR/../model.py box:", "^Copied")
 		anna.want("cp box:. DIR/got", "")
-		anna.wantFiles("got", "data.py model.py model.py.~1~")
+		anna.wantFiles("got", "data.py data.py.~1~ model.py model.py.~1~ model.py.~2~")
 	})
 }
 
@@ -68,10 +72,8 @@ func TestSavedFilesKeepLocalEdits(t *testing.T) {
 	tier.Gate(t)
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		root := newCheckout(r.Hosts[0].User, "echo mine | tee costs.csv >state")
-		for range 2 {
-			root.want("admin ledger export -o csv --file DIR/costs.csv", "")
-			root.want("admin cluster snapshot save DIR/state", "")
-		}
+		root.want("admin ledger export -o csv --file DIR/costs.csv", "")
+		root.want("admin cluster snapshot save DIR/state", "")
 		root.wantFiles(".", "costs.csv costs.csv.~1~ state state.~1~")
 		root.shell("grep -qx mine costs.csv.~1~; grep -qx mine state.~1~")
 	})

@@ -56,14 +56,15 @@ func TestCopyKeepsACopyFromAnotherSource(t *testing.T) {
 			copyFrom(dir)
 		}
 
-		// A newer version from the same source needs no backup.
+		// The same goes for an earlier version from the same source.
 		anna.shell("echo newer >r3/m.pt")
 		anna.want("cp DIR/r3 dev:", "")
-		copyFrom("r3")
+		anna.want("cp dev:r3/m.pt DIR/out", "")
+		anna.want("cp dev:r3/m.pt store:", "")
 
 		anna.want("cp store:. DIR/stored", "")
 		for _, dir := range []string{"out", "stored"} {
-			anna.shell("cd " + dir + `; cat m.pt*; test "$(cat m.pt m.pt.* | xargs)" = "newer weights-r1 weights-r2"`)
+			anna.shell("cd " + dir + `; cat m.pt*; test "$(cat m.pt m.pt.* | xargs)" = "newer weights-r1 weights-r2 weights-r3"`)
 		}
 
 		// The same goes for single results, and for all of a job's results on top of those.
@@ -112,8 +113,8 @@ func TestFormerResultsAreSetAside(t *testing.T) {
 
 		anna.want("job results train DIR/out", `Moved .* to \S*out/previous.~1~.*No longer .*: notes\n`)
 		anna.want("job results train DIR/out", "")
-		anna.wantFiles("out", "log notes plot.py previous.~1~/final.pt previous.~1~/old/1.pt")
-		anna.shell("cd out; test ! -e old; grep -q again log; grep -q good previous.~1~/final.pt")
+		anna.wantFiles("out", "log log.~1~ notes plot.py previous.~1~/final.pt previous.~1~/old/1.pt")
+		anna.shell("cd out; test ! -e old; grep -q again log; grep -q first log.~1~; grep -q good previous.~1~/final.pt")
 		anna.want("run next"+runCheckout, "Uploaded 3 files ")
 
 		// In an array, a whole task can be gone too.
@@ -123,6 +124,6 @@ func TestFormerResultsAreSetAside(t *testing.T) {
 		anna.do("wait grid")
 		anna.do("rm grid_1 --yes --wait")
 		anna.want("job results grid DIR/grid", "Moved ")
-		anna.wantFiles("grid", "0/log 0/previous.~1~/final.pt jobs.csv previous.~1~/1/final.pt")
+		anna.wantFiles("grid", "0/log 0/previous.~1~/final.pt jobs.csv jobs.csv.~1~ previous.~1~/1/final.pt")
 	})
 }

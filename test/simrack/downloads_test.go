@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,13 +60,25 @@ func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 		}
 		anna := newCheckout(r.Hosts[0].AddMember("anna"), "mkdir -p .git/hooks; echo '*.key' >.gitignore; touch .env my.key")
 
-		anna.want("job results bob/model DIR", `exit code.*Skipped .*\.Idea, .*--all-files.*Copied 2 files`)
-		anna.wantFiles(".", ".env .gitignore a/my.git model.pt my.key")
+		// Everything arrives, under names that no tool acts on.
+		const renamed = "_.berth-results-forged _.berthignore _.envrc _.git/hooks/pre-commit _.gitignore _.Idea/x" +
+			" _.ssh/authorized_keys _.venv/bin/python a/_.vscode/tasks.json a/_BERTH.yaml a/my.git b/_.git bare/_HEAD hooks model.pt"
+		wantRenamed := func(dir string, others ...string) {
+			t.Helper()
+			names := append(strings.Fields(renamed), others...)
+			slices.Sort(names)
+			anna.wantFiles(dir, strings.Join(names, " "))
+		}
+		for range 2 {
+			anna.want("job results bob/model DIR", `^Downloading [^\n]*\nPut _ before .*\.Idea, .*--all-files\nCopied 14 files`)
+			wantRenamed(".", ".env", ".gitignore", "my.key")
+		}
+		anna.shell("grep -q evil hooks/pre-commit; test ! -e .git/hooks/pre-commit; grep -q key .gitignore")
 		anna.want("run next"+runCheckout, "Uploaded 1 file ")
 
 		for _, job := range []string{"grid", "pair"} {
-			anna.want("job results bob/"+job+" DIR/"+job, "exit code.*Skipped ")
-			anna.wantFiles(job, "0/a/my.git 0/model.pt 1/a/my.git 1/model.pt jobs.csv")
+			anna.want("job results bob/"+job+" DIR/"+job, "Put _ before ")
+			wantRenamed(job + "/1")
 		}
 
 		anna.want("job results bob/grid DIR/all --all-files", "")
@@ -73,11 +86,23 @@ func TestResultsCannotConfigureTheLaptop(t *testing.T) {
 
 		// An admin can copy from anybody's container, but only the owner gets everything.
 		admin := checkout{r.Hosts[0].User, anna.dir}
-		admin.want("cp bob/model:"+runtime.ResultsPath+" DIR/admin", "exit code.*Skipped ")
-		admin.wantFiles("admin", "a/my.git model.pt")
+		admin.want("cp bob/model:"+runtime.ResultsPath+" DIR/admin", "Put _ before ")
+		wantRenamed("admin")
 		admin.want("cp bob/model:"+runtime.ResultsPath+"/.envrc DIR/admin", "Copied 1 file")
 		checkout{bob, anna.dir}.want("cp model:"+runtime.ResultsPath+" DIR/own", "^Copied 14 files")
 		anna.shell("grep -q evil own/.git/hooks/pre-commit")
+	})
+}
+
+func TestOrdinaryResultsAreComplete(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: writesResults}, func(t *testing.T, r *Rack) {
+		anna := newCheckout(r.Hosts[0].AddMember("anna"), "true")
+		anna.do("run train --image " + Image + " -- write model.pt=w .gitattributes=lfs .git/HEAD=ref" +
+			" .pytest_cache/.gitignore=* .venv/bin/pip=x .venv/bin/python@/usr/bin/python3 .venv/bin/python3@python")
+
+		anna.wantDownload("train",
+			".pytest_cache/_.gitignore _.git/_HEAD _.gitattributes _.venv/bin/pip _.venv/bin/python3 model.pt")
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // SaveFile stores what write produces in a file that the user has named. An existing file is only replaced if write
-// succeeds. As in any download, it's kept as FILE.~N~ if it has other content that the user may have written.
+// succeeds. As in any download, it's kept as FILE.~N~ if it has other content.
 func (a *App) SaveFile(file string, write func(io.Writer) error) error {
 	create := func() error { return durablefile.WriteFrom(a.Env.Path(file), write) }
 	return archive.SaveFile(a.Env.Path(file), a.NoteBackup, create)

@@ -25,24 +25,28 @@ var protectedNames = []string{
 	".ssh", ".config", ".gitconfig", ".profile", ".bashrc", ".bash_profile", ".zshrc", ".zshenv", ".zprofile",
 }
 
-// ProtectedPart returns the prefix of a slash-separated path that ends with its first protected name, or "" if the path
-// has no such name. A download from someone else's container must not create a protected path. The result is the same
-// on every operating system, because Linux can mount a filesystem that follows the naming rules of Windows or macOS.
-func ProtectedPart(file string, isDir bool) string {
+// SafePrefix goes in front of a protected name, so that no tool recognizes it. A suffix wouldn't do, because of the
+// endings that canonicalName ignores.
+const SafePrefix = "_"
+
+// SafePath returns a slash-separated path with SafePrefix in front of each protected name. A download of a job's results,
+// or from someone else's container, must not create a protected path. The result is the same on every operating system,
+// because Linux can mount a filesystem that follows the naming rules of Windows or macOS.
+func SafePath(file string, isDir bool) string {
 	names := strings.Split(file, "/")
 	for i, name := range names {
-		// Windows also treats a backslash as a separator.
-		if slices.ContainsFunc(strings.Split(name, `\`), isProtected) {
-			return path.Join(names[:i+1]...)
+		parts := strings.Split(name, `\`) // Windows also treats a backslash as a separator
+		for j, part := range parts {
+			// Git treats a directory with a HEAD file as a repository, even without .git, and runs the programs that its
+			// config file names. A shell prompt that shows the branch is enough to trigger that.
+			isFile := !isDir && i == len(names)-1 && j == len(parts)-1
+			if isProtected(part) || (isFile && canonicalName(part) == "head") {
+				parts[j] = SafePrefix + part
+			}
 		}
+		names[i] = strings.Join(parts, `\`)
 	}
-
-	// Git treats a directory with a HEAD file as a repository, even without .git, and runs the programs that its config
-	// file names. A shell prompt that shows the branch is enough to trigger that.
-	if !isDir && canonicalName(path.Base(file)) == "head" {
-		return file
-	}
-	return ""
+	return strings.Join(names, "/")
 }
 
 func isProtected(name string) bool {

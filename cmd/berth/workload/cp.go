@@ -51,15 +51,14 @@ Archives from a container aren't sanitized, so don't extract them as root.
 
 Good to know:
   - An existing file is replaced only after the new one is fully copied. If it has other
-    content that was written or edited at the destination, or came from another path
-    in an instance, it's kept as NAME.~1~.
+    content, it's kept as NAME.~1~.
   - If two sources would get the same name, nothing is copied.
   - Files copied into a container belong to the container's user.
   - Symlinks at the destination are never followed.
   - Downloads skip special files and links that point outside the copied directory.
     To get everything: berth cp nb:/home/jovyan - >backup.tar
-  - Copies from someone else's instance skip .git, berth.yaml, .vscode and other files
-    that your tools act on, unless you add --all-files.
+  - Copies from someone else's instance put _ before .git, berth.yaml, .vscode and other
+    names that your tools act on, unless you add --all-files.
   - Uploads are limited to about one per second, so copy many files in one command.
   - Prefix a local path with ./ if it contains a colon.
   - On Windows, C:PATH means a drive. Use the ID for an instance with a one-letter name.`,
@@ -299,7 +298,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 		return download(a.Stdout)
 	}
 
-	options := downloadOptions{allFiles: from.allFiles, isResult: isResult, origin: copyOrigin(ctx, cl, from)}
+	options := downloadOptions{allFiles: from.allFiles, isResult: isResult}
 	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
 		options.isResult = true // many jobs write their output outside the results directory
 		if path.Clean(from.path) == process.ResultsPath {
@@ -395,12 +394,12 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 	}
 
 	t := newTransfer(a)
-	options := archive.Options{Name: name, Skip: t.skip, Origin: copyOrigin(ctx, cl, from)}
+	options := archive.Options{Name: name, Skip: t.skip}
 	if !from.allFiles {
-		options.Exclude = t.excludeProtected
+		options.Rename = t.renameProtected
 	}
 
-	// The archive streams through three stages: download, relay (which renames and filters the entries) and upload.
+	// The archive streams through three stages: download, relay (which renames and checks the entries) and upload.
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	relay := func(w io.Writer) error {
 		return pipe(download, func(r io.Reader) (err error) {

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"path"
 	"path/filepath"
@@ -10,7 +9,6 @@ import (
 	"berth/api/client"
 	"berth/cmd/berth/cli"
 	"berth/model"
-	"berth/model/process"
 )
 
 // contentsOnly is a special value of copySource.name. It means that a directory's contents are copied straight into
@@ -22,8 +20,8 @@ type copySource struct {
 	copyPath
 	// name is what the copy is called if the destination is a directory. It's "/" for a container's whole filesystem.
 	name string
-	// allFiles includes the files that are normally skipped because the user's tools act on them, such as .git. See
-	// folder.ProtectedPart.
+	// allFiles keeps the names that are normally changed because the user's tools act on them, such as .git. See
+	// folder.SafePath.
 	allFiles bool
 }
 
@@ -72,21 +70,6 @@ func resolveLocalCopySource(a *cli.App, typed copyPath) (copySource, error) {
 		return copySource{}, err
 	}
 	return copySource{copyPath: typed, name: filepath.ToSlash(filepath.Base(full))}, nil
-}
-
-// copyOrigin returns the archive.Options.Origin of a source in an instance. It starts with the volume's ID, because a
-// name can be reused. A file in a job's results has the same origin as when berth job results downloads it.
-func copyOrigin(ctx context.Context, cl *client.Client, from copySource) string {
-	id := from.instance // the ID of a volume, unless it names an instance
-	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil {
-		id = cmp.Or(inst.Volume, inst.ID)
-	}
-
-	inResults, isResult := strings.CutPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
-	if isResult {
-		return path.Join(id, inResults)
-	}
-	return id + ":" + path.Clean(from.path)
 }
 
 // namesContents reports whether a path is DIRECTORY/. or just a dot, which cp, scp and docker cp all take to mean the

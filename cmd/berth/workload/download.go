@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,20 +21,18 @@ import (
 
 // downloadOptions control how files downloaded from a container are stored on this machine.
 type downloadOptions struct {
-	// allFiles includes protected files, which are normally skipped because the user's tools act on them. An example is
-	// .git. See folder.ProtectedPart.
+	// allFiles keeps protected names, which are normally changed because the user's tools act on them. An example is
+	// .git. See folder.SafePath.
 	allFiles bool
 	// isResult records the files as job results, so that later uploads skip them.
 	isResult bool
 	// source is the ID of the volume or job whose complete results are being downloaded. It's used to keep results from
 	// different sources apart. It's empty when only some of the results are copied.
 	source string
-	// origin identifies what's being copied, if source doesn't. See archive.Options.Origin.
-	origin string
 }
 
 func addAllFilesFlag(c *cobra.Command, allFiles *bool) {
-	c.Flags().BoolVar(allFiles, "all-files", false, "include .git, berth.yaml and other files that your tools act on")
+	c.Flags().BoolVar(allFiles, "all-files", false, "keep the names of .git, berth.yaml and other files that your tools act on")
 }
 
 // incompleteError is the error of a download that ran to its end, but lacks some files. Trying again won't help.
@@ -42,8 +40,8 @@ type incompleteError struct{ error }
 
 func (e incompleteError) Unwrap() error { return e.error }
 
-// unpackHere calls download to get a tar archive, and unpacks it to dir/name on this machine. It backs up the user's
-// files before it replaces them.
+// unpackHere calls download to get a tar archive, and unpacks it to dir/name on this machine. It backs up the files
+// that it replaces.
 func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(io.Writer) error) error {
 	t := newTransfer(a)
 	destination := filepath.Join(dir, name)
@@ -54,7 +52,6 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 		OnBackup: t.noteBackup,
 		IsResult: o.isResult,
 		Source:   o.source,
-		Origin:   o.origin,
 		OnSetAside: func(movedTo string) {
 			t.progress.Clear()
 			noteSetAside(a, filepath.Join(destination, movedTo))
@@ -66,16 +63,19 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	if wantsAll {
 		options.Skip = func(entry *tar.Header, reason string) {
 			t.skip(entry, reason)
-			t.fileIncomplete = t.fileIncomplete || !isLinkToCache(entry)
+			t.fileIncomplete = t.fileIncomplete || !isLinkToTool(entry)
 		}
 	}
 
 	current := map[string]bool{} // the paths of all results, including those that are skipped
-	options.Exclude = func(name string, entry *tar.Header) bool {
+	options.Rename = func(name string, entry *tar.Header) string {
+		if !o.allFiles {
+			name = t.renameProtected(name, entry)
+		}
 		if wantsAll {
 			current[name] = true
 		}
-		return !o.allFiles && t.excludeProtected(name, entry)
+		return name
 	}
 
 	unpacked := false
@@ -89,7 +89,6 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	}
 
 	// The server reports missing files after it has sent the others.
-	t.fileIncomplete = t.fileIncomplete || (wantsAll && len(t.protected) > 0)
 	skipErr := t.finish(nil, destination)
 	if err != nil {
 		return incompleteError{err}
@@ -129,10 +128,11 @@ func noteFormerResults(a *cli.App, dir string) {
 	a.PrintNote("Moved files that are no longer results to %s", dir)
 }
 
-// isLinkToCache reports whether an entry is a symlink into a cache, such as the one that W&B makes to its debug log.
-// Caches are never results.
-func isLinkToCache(entry *tar.Header) bool {
-	return entry.Typeflag == tar.TypeSymlink && strings.Contains(entry.Linkname, "/.cache/")
+// isLinkToTool reports whether an entry is a symlink to something that's never a result: a file in a cache, such as
+// W&B's debug log, or the interpreter of a virtual environment.
+func isLinkToTool(entry *tar.Header) bool {
+	isInterpreter := strings.HasPrefix(path.Base(entry.Name), "python") && path.Base(path.Dir(entry.Name)) == "bin"
+	return entry.Typeflag == tar.TypeSymlink && (isInterpreter || strings.Contains(entry.Linkname, "/.cache/"))
 }
 
 // claimResultsDir creates dir if needed, and marks it as holding the results of source, a volume or job ID. Results
@@ -165,28 +165,23 @@ func noteSetAside(a *cli.App, dir string) {
 	a.PrintNote("Moved the previously downloaded results to %s", dir)
 }
 
-// maxProtectedNames caps how many skipped names are kept in memory, since the container controls how many there are.
+// maxProtectedNames caps how many changed names are kept in memory, since the container controls how many there are.
 const maxProtectedNames = 1000
 
-// excludeProtected reports whether to skip an archive entry because it has a protected name, such as .git, or links to
-// one. It records the skipped names for the summary that's printed after the copy.
-func (t *transfer) excludeProtected(name string, entry *tar.Header) bool {
-	skipped := folder.ProtectedPart(name, entry.Typeflag == tar.TypeDir)
-
+// renameProtected returns a path for an archive entry that has no protected name, such as .git, in it. It records the
+// names that it changes, for the summary that's printed after the copy.
+func (t *transfer) renameProtected(name string, entry *tar.Header) string {
 	// A link could point at the user's own .git, and a program that writes through the link would then modify it.
-	if skipped == "" && entry.Typeflag == tar.TypeSymlink {
-		if folder.ProtectedPart(entry.Linkname, true /* isDir */) != "" {
-			skipped = name
-		}
-	}
-	if skipped == "" {
-		return false
+	if entry.Typeflag == tar.TypeSymlink {
+		entry.Linkname = folder.SafePath(entry.Linkname, path.Base(entry.Linkname) != "HEAD")
 	}
 
-	if len(t.protected) < maxProtectedNames && !slices.Contains(t.protected, skipped) {
-		t.protected = append(t.protected, skipped)
+	safe := folder.SafePath(name, entry.Typeflag == tar.TypeDir)
+	inRenamedDir := !strings.HasPrefix(safe, strings.TrimSuffix(name, path.Base(name)))
+	if safe != name && !inRenamedDir && len(t.protected) < maxProtectedNames {
+		t.protected = append(t.protected, name)
 	}
-	return true
+	return safe
 }
 
 // isOwnedByCaller reports whether the caller owns ref, which is an instance or a volume ID. It reports false if a

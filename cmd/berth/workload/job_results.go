@@ -35,13 +35,13 @@ It says how much it will download, and fails if any results are missing, after i
 downloaded the others.
 
 This works for running and finished jobs, and for deleted jobs whose volume still exists.
-Later uploads skip the downloaded files. If a result replaces a file that you wrote or
-edited, yours is kept as FILE.~1~. If DIRECTORY has another job's results, they move to its
-subdirectory previous.~1~ first. So do earlier downloads that the job no longer has.
+Later uploads skip the downloaded files. If a result replaces a file, that one is kept as
+FILE.~1~. If DIRECTORY has another job's results, they move to its subdirectory
+previous.~1~ first. So do earlier downloads that the job no longer has.
 
-Files that your tools act on, such as .git, .gitignore, .berthignore, berth.yaml, .vscode,
-.idea and .envrc, are skipped unless you add --all-files. With - as DIRECTORY, you get a
-tar archive with everything in it, so don't extract it in your project.
+Names that your tools act on, such as .git, .gitignore, berth.yaml, .vscode and .envrc,
+get _ in front unless you add --all-files. With - as DIRECTORY, you get a tar archive with
+the original names, so don't extract it in your project.
 
 All attempts share one results directory. If the job got a new volume, e.g. after losing
 its node, earlier results go to the subdirectory attempt-N (volume-ID if N is unknown).

@@ -51,8 +51,8 @@ to the image's entrypoint, if it has one.
 
 ` + gangHelp + `
 
---after JOB waits for JOB to succeed. With JOB:any, it only has to finish. The files that
-JOB wrote to $BERTH_RESULTS appear in $BERTH_INPUTS/JOB.
+--after JOB waits for JOB to succeed. With JOB:any, it only has to finish. The results of
+JOB appear in $BERTH_INPUTS/JOB.
 
 If the job has no exit code, berth exits with 5 (rejected, canceled or never started),
 6 (node lost or --timeout reached) or 1 (anything else).`

@@ -296,16 +296,19 @@ func (t *transfer) sync(
 	// Send the changes. Writing to t updates the progress line.
 	packChanges := func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) }
 	send := func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) }
-	if err := pipe(packChanges, send); err != nil {
-		return done, err
-	}
+	sendErr := pipe(packChanges, send)
 
-	// The new base shows which changes the instance accepted.
+	// The new base shows which changes the instance accepted. A sync that fails normally changes nothing, but the user
+	// has to learn of it if it did.
 	baseAfter, err := readSyncBase(ctx, cl, inst)
 	if err != nil {
-		return done, err
+		return done, cmp.Or(sendErr, err)
 	}
-	return changes.Outcome(baseBefore, baseAfter), nil
+	done = changes.Outcome(baseBefore, baseAfter)
+	if sendErr != nil {
+		done.Conflicts = nil // these can't be told from the changes that the error prevented
+	}
+	return done, sendErr
 }
 
 // readSyncBase returns an instance's sync base: the manifest of the file versions that it last received.

@@ -32,8 +32,8 @@ type transfer struct {
 	fileIncomplete bool // whether a file was skipped or only partly copied
 	sawEdit        bool // whether a file changed or vanished during packCode
 
-	// protected lists the files that weren't downloaded because they could run code on this machine or change what gets
-	// uploaded (see excludeProtected). They're printed separately, so that other notes can't crowd them out.
+	// protected lists the files that were renamed because they could run code on this machine or change what gets
+	// uploaded (see renameProtected). They're printed separately, so that other notes can't crowd them out.
 	protected []string
 }
 
@@ -126,8 +126,8 @@ func (t *transfer) printNotes() {
 
 	if len(t.protected) > 0 {
 		slices.Sort(t.protected)
-		t.a.PrintNote("Skipped files that could run code or change what you upload: %s", summarizeNames(t.protected))
-		t.a.PrintNote("If you trust them, add --all-files")
+		t.a.PrintNote("Put %s before names that your tools would act on: %s", folder.SafePrefix, summarizeNames(t.protected))
+		t.a.PrintNote("If you trust them and want the original names, add --all-files")
 	}
 }
 

@@ -59,8 +59,10 @@ func (u *upFlags) syncOrUpload(ctx context.Context, a *cli.App, cl *client.Clien
 	// The directory is already on the volume, so sync it through the old instance.
 	u.request.WorkDir = dirName
 	u.request.Provenance = run.Spec.Provenance
-	u.needsSync = true
-	_ = u.syncBeforeStart(ctx, a, cl, old) // if it fails, it's repeated for the new instance
+
+	// The new instance gets the files that its own setup has built, so those of the old setup can be overwritten.
+	err = u.syncFiles(ctx, a, cl, old, archive.BeforeSetup)
+	u.needsSync = err != nil // if it failed, it's repeated for the new instance
 
 	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
 	// followedByFile is berth.yaml's follow-links: the directories that symlinks are followed into.
@@ -135,7 +137,7 @@ func (u *upFlags) syncBeforeStart(ctx context.Context, a *cli.App, cl *client.Cl
 		return nil
 	}
 
-	err := u.syncFiles(ctx, a, cl, inst)
+	err := u.syncFiles(ctx, a, cl, inst, archive.KeepChanges)
 	u.needsSync = err != nil
 	if _, isUsage := errors.AsType[*cli.UsageError](err); isUsage {
 		return err
@@ -149,7 +151,7 @@ func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Cli
 		return nil
 	}
 
-	err := u.syncFiles(ctx, a, cl, inst)
+	err := u.syncFiles(ctx, a, cl, inst, archive.KeepChanges)
 	if err == nil {
 		return nil
 	}
@@ -164,7 +166,9 @@ func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Cli
 }
 
 // syncFiles sends local changes to the instance. Conflicts are only a warning, because the instance is still usable.
-func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+func (u *upFlags) syncFiles(
+	ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, policy archive.Policy,
+) error {
 	// --recreate can hand an instance over to another project. That project's berth.yaml must not cause the previous
 	// project's directory to be synced.
 	origin := folder.LoadOrigin(a.Env, inst.ID)
@@ -175,7 +179,7 @@ func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		}
 	}
 
-	done, err := u.upload.sync(ctx, a, cl, inst.ID, archive.KeepChanges)
+	done, err := u.upload.sync(ctx, a, cl, inst.ID, policy)
 	if conflicts := conflictError(inst.Name, done.Conflicts); conflicts != nil {
 		warnWithAdvice(a, conflicts)
 	}
