@@ -97,6 +97,7 @@ func (a *Agent) newHeartbeat() model.Heartbeat {
 			LivedMS:   lived,
 			EndMS:     r.process.leaseEndMS,
 			Unused:    r.process.unused,
+			FrozenMS:  r.process.frozenMS,
 			PulledMiB: r.startup.pulledMiB,
 		})
 	}

@@ -52,6 +52,10 @@ func endReport(in input) *model.RunReport {
 		end.Unused = in.progress.lifecycle.Unused
 	}
 
+	if end.At.BootID == "" && in.progress.exitedMS > 0 {
+		end.At = model.BootTimestamp{BootID: in.bootID, BoottimeMS: in.progress.exitedMS}
+	}
+
 	if end.ExitCode == nil && in.hasExitStatus() {
 		end.ExitCode = &in.container.Exit.Code
 		end.OOM = in.container.Exit.OOM

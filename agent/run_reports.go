@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -64,6 +65,19 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	report.LivedMS = r.agent.lifetimeAt(r, nowMS)
 	report.Unused = r.process.unused
 	r.agent.mu.Unlock()
+
+	// The process may go on without the cluster, so these reports can arrive long after the fact.
+	if phase == model.PhaseRunning || phase == model.PhaseStopping {
+		report.At = model.BootTimestamp{BootID: r.agent.cfg.BootID, BoottimeMS: nowMS}
+	}
+
+	// Unless it has to pass a probe first, a run has been running since its process started. That may have been before
+	// berthd restarted.
+	lifecycle := &r.progress.lifecycle
+	startedMS := cmp.Or(lifecycle.FirstStartedMS, lifecycle.StartedMS)
+	if phase == model.PhaseRunning && a.Spec.Probe == nil && startedMS > 0 {
+		report.At = model.BootTimestamp{BootID: lifecycle.BootID, BoottimeMS: startedMS}
+	}
 
 	if phase == model.PhaseRunning {
 		report.Access = r.agent.checkpoint.AccessInfo(a) // where the run's published ports can be reached

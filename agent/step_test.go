@@ -492,6 +492,7 @@ func TestEndMessages(t *testing.T) {
 				"Try a larger --shm-size (currently 256 MiB)", ExitCode: code(135), LivedMS: 1500}},
 	} {
 		test.want.Run, test.want.Epoch = "run-1", epochAt(20)
+		test.want.At.BoottimeMS = 2500
 		got := step(input{assignment: wanted(model.PhaseRunning), container: exited(test.exit), now: tableNow,
 			progress: progress{lifecycle: checkpoint.Lifecycle{StartedMS: 1000}, exitedMS: 2500}}).end
 		if diff := cmp.Diff(&test.want, got); diff != "" {

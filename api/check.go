@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sort"
 	"sync"
 
 	"berth/model"
@@ -62,7 +63,7 @@ func AddCheck(r *Router, patterns ...string) {
 		"Check whether requests that change instances, volumes, nodes or GPUs would succeed in order. Nothing is changed",
 		func(ctx context.Context, v *View, in *checkInput) (*CheckResult, error) {
 			return v.check(ctx, checkable(), in.Body.Requests)
-		})
+		}, ChangesNothing) // a request that's denied in the check is audited under its own action
 }
 
 // check returns the first refusal that the requests would get from the handlers in mux, or else from the state.
@@ -82,7 +83,16 @@ func (v *View) check(ctx context.Context, mux *http.ServeMux, requests []Checked
 	for _, cmd := range commands {
 		v.prepareForCheck(cmd)
 	}
-	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), commands...); err != nil {
+	by := v.NewRequestCaller()
+	now := v.Now()
+	if err := v.TryCommands(by, now, commands...); err != nil {
+		// The client won't send the request that would be denied, so this is the only chance to audit it.
+		if model.CodeOf(err) == model.CodeDenied {
+			isRefused := func(i int) bool { return v.TryCommands(by, now, commands[:i+1]...) != nil }
+			denied := commands[sort.Search(len(commands)-1, isRefused)]
+			v.proposeDenial(ctx, v.Caller, v.DenialOf(denied))
+		}
+
 		refusal := ProblemOf(err)
 		refusal.RequestID = RequestOf(ctx).ID
 		refusal.humanizeFieldNames()

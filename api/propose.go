@@ -34,6 +34,9 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 
 	res, err := v.Service.Cluster.Propose(ctx, cmd, by)
 	v.Refresh()
+	if model.CodeOf(err) == model.CodeDenied {
+		req.deniedByState.Store(true)
+	}
 	if res.Notice != "" && req.ResponseHeader != nil {
 		req.ResponseHeader.Set(model.NoticeHeader, res.Notice)
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 
@@ -28,6 +29,8 @@ type Request struct {
 	precondition *state.Precondition // set only for conditional requests
 	idempotency  *idempotency        // computes the hashes; set only for requests with an Idempotency-Key
 	collected    *[]state.Command    // receives the request's command if it's only being checked (see check.go)
+
+	deniedByState atomic.Bool // the state has denied the request's command, and so has written its audit record
 }
 
 type requestKey struct{}

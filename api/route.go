@@ -43,7 +43,11 @@ func newRouter(title string, configure func(*huma.Config)) *Router {
 	configure(&c)
 	aliasOptionalTypes(c.Components.Schemas)
 
-	routes := &Routes{streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
+	routes := &Routes{
+		streamedBodies:    map[string]bool{},
+		streamedResponses: map[string]bool{},
+		auditActions:      map[string]string{},
+	}
 	r := &Router{API: humago.New(&routes.handlers, c), routes: routes}
 	r.UseMiddleware(ignoreAccept, normalizeQueryTimes)
 	return r
@@ -125,7 +129,8 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 		r.routes.streamedResponses[op.Method+" "+op.Path] = true
 	}
 
-	handle = withPrecondition(&op, handle)
+	action := auditActionOf(&op)
+	handle = auditDenials(action, withPrecondition(&op, handle))
 	if r.isNative() && op.Method != http.MethodGet {
 		describeIdempotencyKey(&op)
 	}
@@ -137,7 +142,9 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 		withoutSlash.Hidden = true
 		huma.Register(r.API, withoutSlash, withView(handle))
 		op.Path += "{$}" // keeps http.ServeMux from matching longer paths
+		r.routes.auditActions[op.Method+" "+path] = action
 	}
+	r.routes.auditActions[op.Method+" "+op.Path] = action
 	huma.Register(r.API, op, withView(handle))
 }
 

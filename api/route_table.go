@@ -12,8 +12,9 @@ import (
 // milliseconds, so all servers in a process share one Routes. Handlers must therefore keep their state in the Service.
 type Routes struct {
 	handlers          handlerList
-	streamedBodies    map[string]bool // route patterns whose handlers read the body themselves
-	streamedResponses map[string]bool // route patterns whose handlers write the response themselves
+	streamedBodies    map[string]bool   // route patterns whose handlers read the body themselves
+	streamedResponses map[string]bool   // route patterns whose handlers write the response themselves
+	auditActions      map[string]string // the result of auditActionOf for each route pattern
 	documentPath      string
 	document          func() *huma.OpenAPI
 }
@@ -45,6 +46,7 @@ func (s *Service) Serve(mux *http.ServeMux, routes *Routes) {
 
 	maps.Copy(s.streamedBodies, routes.streamedBodies)
 	maps.Copy(s.streamedResponses, routes.streamedResponses)
+	maps.Copy(s.auditActions, routes.auditActions)
 
 	serveOpenAPI(mux, routes.documentPath, func() *huma.OpenAPI {
 		// The document is shared with other servers, so set the version on a copy.

@@ -31,8 +31,9 @@ type Service struct {
 	latestForecast    atomic.Pointer[forecastInput]
 	slots             sync.Map // Acquire's semaphores (chan struct{}), keyed by name
 	readerStreams     readerStreams
-	streamedBodies    map[string]bool // route patterns whose handlers read the body themselves
-	streamedResponses map[string]bool // route patterns whose handlers write the response themselves
+	streamedBodies    map[string]bool   // route patterns whose handlers read the body themselves
+	streamedResponses map[string]bool   // route patterns whose handlers write the response themselves
+	auditActions      map[string]string // the result of auditActionOf for each route pattern
 }
 
 // NewService returns a new Service. The caller must set its Gate.
@@ -44,7 +45,12 @@ func NewService(c Config) (*Service, error) {
 		return nil, errors.New("api: Config needs Cluster, Version, NodeID, Log, Explain and DryRun")
 	}
 
-	s := &Service{Config: c, streamedBodies: map[string]bool{}, streamedResponses: map[string]bool{}}
+	s := &Service{
+		Config:            c,
+		streamedBodies:    map[string]bool{},
+		streamedResponses: map[string]bool{},
+		auditActions:      map[string]string{},
+	}
 	if s.CanMove == nil {
 		s.CanMove = func(state.View, *model.Run) bool { return true }
 	}

@@ -119,6 +119,9 @@ type UsageRow struct {
 	GPUMS     int64     `json:"gpu_ms" doc:"charged time multiplied by the number of GPUs"`
 	Runs      int64     `json:"runs" doc:"number of charged runs; a run is counted in each day or hour it spans"`
 
+	WorkspaceName string `json:"workspace_name,omitempty" doc:"the workspace's slug, for display; e.g. vision (deleted 2026-01-31) if it was deleted"`
+	ProjectName   string `json:"project_name,omitempty" doc:"the project's title, for display; marked like workspace_name if it was deleted"`
+
 	IdleGPUMS   int64 `json:"idle_gpu_ms,omitempty" doc:"portion of gpu_ms when the GPUs were idle"`
 	IdleSpent   int64 `json:"idle_micro_usd,omitempty" doc:"portion of spent_micro_usd spent on idle GPUs, including their runs' CPUs and memory"`
 	BrokenGPUMS int64 `json:"broken_gpu_ms,omitempty" doc:"GPU time not charged because of a GPU fault; omitted in hourly reports"`
@@ -154,6 +157,8 @@ type UsageReport struct {
 
 	Workspace string `json:"workspace,omitempty" doc:"ID of the workspace that the report covers; omitted if it covers all that the caller can see"`
 	User      string `json:"user,omitempty" doc:"user whose costs the report covers; omitted if it covers all users"`
+
+	WorkspaceName string `json:"workspace_name,omitempty" doc:"name of the workspace that the report covers, as in the rows"`
 }
 
 // UnusedTime breaks down the time during which a run's GPUs did no work, in milliseconds.

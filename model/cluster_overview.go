@@ -21,6 +21,8 @@ type Overview struct {
 	Workspaces int              `json:"workspaces"`
 	Backups    BackupCounts     `json:"backups" doc:"backup status of the volumes visible to the caller"`
 	EndingSoon []ExpiringObject `json:"ending_soon,omitempty" doc:"instances and runs visible to the caller that expire soon"`
+	// EndingSoonOmitted counts the entries that were cut from EndingSoon.
+	EndingSoonOmitted int `json:"ending_soon_omitted,omitempty" doc:"number of later entries left out of ending_soon; set the all parameter to get them"`
 	// LongestWaiting is the run that has been pending the longest, among those visible to the caller.
 	LongestWaiting *WaitingRun     `json:"longest_waiting,omitempty" doc:"longest-queued run visible to the caller, if any"`
 	Warnings       []StatusWarning `json:"warnings"`

@@ -27,6 +27,8 @@ type RunLifetime struct {
 	// Unused says for how much of LivedMS the run's GPUs were broken or idle. It also holds the startup time, which
 	// isn't part of LivedMS.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
+	// FrozenMS is the part of Unused.BrokenMS in which the container was frozen because the node's disk was full.
+	FrozenMS int64 `json:"frozen_ms,omitempty" cbor:"1701,keyasint,omitempty" since:"2"`
 	// PulledMiB is the progress of the largest image pull that the run has waited for.
 	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
 	// Restarts is the run's restart count, including restarts that the node made on its own (LocalRestarts.Count).

@@ -121,6 +121,9 @@ type RunReport struct {
 	LocalRestarts LocalRestarts `json:"local_restarts,omitzero" cbor:"850,keyasint,omitzero"`
 	// IsFromEarlierBoot marks the final report of a process that exited before the node rebooted.
 	IsFromEarlierBoot bool `json:"is_from_earlier_boot,omitempty" cbor:"851,keyasint,omitempty"`
+	// At is when the process started running, began to stop or exited, depending on Phase. It's zero for the earlier
+	// phases, and if the time is unknown.
+	At BootTimestamp `json:"at,omitzero" cbor:"1700,keyasint,omitzero" since:"2"`
 }
 
 // DeviceRelease confirms that a run's cgroup is empty and that none of its processes still uses the device. If the

@@ -47,7 +47,7 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		Name:      job.Name,
 		Node:      run.Node,
 		SizeMiB:   maxLogMiB,
-		changedAt: run.Times.Ended,
+		changedAt: run.EndReportedAt(),
 	}
 	if run.Array != "" { // append the part of the instance's ID that identifies the array task
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
@@ -73,11 +73,11 @@ func mayStillWrite(run *model.Run, node *model.Node, now time.Time) bool {
 	}
 	if run.Phase == model.PhaseLost {
 		// The container may keep running until its node reconnects and stops it.
-		return now.Sub(latestOf(run.Times.Ended, node.Since)) < stopGrace(run)+lastLinesDelay
+		return now.Sub(latestOf(run.EndReportedAt(), node.Since)) < stopGrace(run)+lastLinesDelay
 	}
 
 	// Unreleased means that the node hasn't confirmed yet that the run has released its devices.
-	return run.Unreleased && now.Sub(run.Times.Ended) < lastLinesDelay
+	return run.Unreleased && now.Sub(run.EndReportedAt()) < lastLinesDelay
 }
 
 func (logKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {

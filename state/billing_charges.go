@@ -31,6 +31,7 @@ func (c *ChargeRuns) apply(t *entryTx) error {
 		if m := billing.Meters.Get(t, r.Run); m != nil && m.Node != "" { // external runs have no node
 			lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 			t.books().Charge(r.Run, lifetime, unused)
+			t.runs.recordFrozenTime(r.Run, min(r.FrozenMS, unused.BrokenMS))
 			t.runs.limitStartup(&r)
 			t.runs.announceIdleJob(r.Run, unused.IdleMS)
 		}
@@ -83,7 +84,8 @@ func (v View) UnchargedRuns(beat model.Heartbeat) (uncharged []model.RunLifetime
 		startingUp := r.LivedMS == 0 && r.Unused.StartupMS > 0
 		startupMS := max(r.Unused.StartupMS, m.Unused.StartupMS)
 		billableMS := startupMS + r.LivedMS - r.Unused.BrokenMS - m.AgeAtAdoptionMS
-		if startingUp || billableMS > m.ChargedMS {
+		frozenLonger := r.FrozenMS > 0 && r.FrozenMS > v.Run(r.Run).FrozenMS
+		if startingUp || frozenLonger || billableMS > m.ChargedMS {
 			uncharged = append(uncharged, r)
 		}
 	}

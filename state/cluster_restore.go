@@ -340,7 +340,7 @@ func (t restorer) repeatEnd(run, ended *model.Run) {
 	updated.Volume = cmp.Or(updated.Volume, ended.Volume)
 
 	t.books().Charge(updated.ID, ended.ChargedMS, ended.Unused)
-	t.runs.endAt(&updated, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
+	t.runs.endAt(&updated, t.at, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
 }
 
 // announceLostWork notifies the owners of instances that were queued, running or asleep before the restore, and no

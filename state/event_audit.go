@@ -73,6 +73,9 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	}
 
 	record.Workspace = t.targetWorkspace(record.Target)
+	if c, ok := cmd.(*RecordDenial); ok && t.workspace(c.Workspace) != nil {
+		record.Workspace = c.Workspace
+	}
 
 	// Each record's hash covers the hash of the one before it, so that changing or removing a record can be detected.
 	previousHash := ""

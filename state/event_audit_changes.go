@@ -178,6 +178,8 @@ func detailsForAudit(v View, cmd Command) (d auditDetails, known bool) {
 		d.option("all", c.All)
 	case *RepairDevice:
 		d.option("reboot", c.Reboot)
+	case *RecordDenial:
+		d.recordDenial(c)
 
 	// These can go only one way, which their names say.
 	case *RestoreSnapshot, *ResetClock, *ArchiveWorkspace, *CreateProject, *DeleteProject, *PutTemplate, *DeleteTemplate,

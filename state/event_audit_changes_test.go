@@ -28,6 +28,8 @@ var unauditedFields = map[string]string{
 	"CreateInstance.HasDefaultFailover": "bookkeeping",
 	"CreateInstance.HasLauncher":        "doesn't change who has access",
 	"CreateWorkspace.AdjustSlug":        "doesn't change what is created",
+	"DeleteProject.KeepsName":           "always set, to choose the current rule",
+	"DeleteWorkspace.KeepsNames":        "always set, to choose the current rule",
 	"DeleteWorkspace.Idle":              "a precondition",
 	"KeepVolume.Protects":               "always set, to choose the current rule",
 	"PruneJobs.SparesInputs":            "always set, to choose the current rule",

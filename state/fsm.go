@@ -104,6 +104,7 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	cacheClears,
 	signOuts,
 	knownCallers, providerRoles,
+	deletedProjects,
 })
 
 // unsavedTables lists the tables that snapshots leave out.

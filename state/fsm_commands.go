@@ -164,6 +164,7 @@ var commandKinds = map[Type]commandKind{
 	642: forSystem(&SignOut{}),
 	643: forAdmins(&ReinstateUser{}),
 	644: forAdmins(&SetProviderRole{}),
+	645: forAll(&RecordDenial{}),
 
 	650: forAll(&MoveVolume{}),
 	651: forSystem(&EndMove{}),

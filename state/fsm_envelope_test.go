@@ -315,6 +315,11 @@ func sampleCommands() []Command {
 			Templates: []SealedEnv{{ID: "demo", ModifyIndex: 7}},
 		},
 		&RestoreSnapshot{Restore: "x", Parts: 2, SHA256: []byte{8}, KeepsPortsClosed: true},
+		&RecordDenial{Target: "i1", Workspace: "w1", Action: "stop_instance", Request: "POST /instances/i1/stop"},
+		&DeleteProject{ID: "p1", KeepsName: true},
+		&DeleteWorkspace{ID: "w1", KeepsNames: true},
+		&ChargeRuns{Runs: []model.RunLifetime{{Run: "r1", LivedMS: 2, FrozenMS: 1}}},
+		&Report{model.Report{Node: "n1", Runs: []model.RunReport{{Run: "r1", At: model.BootTimestamp{BootID: "b", BoottimeMS: 1}}}}},
 	}
 }
 

@@ -30,6 +30,7 @@ var givenTexts = []string{
 	"NodeFacts.CapacityNote", "NodeFacts.DNSProblem", "NodeFacts.DiskProblem", "NodeFacts.GPUMessage",
 	"NodeFacts.LogProblem", "Notice.Text", "NotificationTarget.LastError", "ProgramError.Message", "Project.Title",
 	"RDMAFacts.Problem", "SetupImage.Notice", "Share.Note", "Share.Problem", "WithdrawnImage.Message",
+	"deletedProject.Title",
 }
 
 // compoundNames lists the stored fields that can have spaces because rules join names in them, such as "user anna".

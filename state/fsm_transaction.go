@@ -40,6 +40,8 @@ type entryTx struct {
 	events     []model.Event
 	openBooks  *billing.Books // budgets and totals, cached by entryTx.books
 	derivedIDs uint64         // how many IDs derivedID has returned
+	// hasLateReport is true if the entry has given a run a phase that began in the past.
+	hasLateReport bool
 
 	// The remaining fields are read after the command has returned.
 

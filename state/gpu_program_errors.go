@@ -22,8 +22,8 @@ func (t runRules) applyProgramError(node string, report *model.RunProgramError) 
 	// failed, and must not have such a cause yet.
 	ended := run.Phase.IsTerminal()
 	if ended {
-		justFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.Times.Ended) <= model.ProgramErrorFailureGap
-		if !justFailed || hasRecentProgramError(run, run.Times.Ended) {
+		justFailed := run.Phase == model.PhaseFailed && t.at.Sub(run.EndReportedAt()) <= model.ProgramErrorFailureGap
+		if !justFailed || hasRecentProgramError(run, run.EndReportedAt()) {
 			return
 		}
 	}
@@ -36,8 +36,8 @@ func (t runRules) applyProgramError(node string, report *model.RunProgramError) 
 
 	// If the report arrived after the failure, add the error to the run's failure message now.
 	if ended {
-		updated.ProgramError.At = run.Times.Ended
-		updated.Message = explainFailure(&updated, run.Message, run.Times.Ended)
+		updated.ProgramError.At = run.EndReportedAt()
+		updated.Message = explainFailure(&updated, run.Message, run.EndReportedAt())
 	}
 
 	// Add an event for the error, unless the run has already reached its limit of such events.

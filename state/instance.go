@@ -524,7 +524,7 @@ func (t instanceRules) put(inst *model.Instance) {
 
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
 	if n.Status != oldStatus {
-		n.Since = t.at
+		n.Since = t.statusTime(&n, run)
 	}
 	if n.Status != model.StatusRunning {
 		n.Access = nil

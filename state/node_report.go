@@ -82,7 +82,7 @@ func (c *Report) apply(t *entryTx) error {
 		}
 	}
 	for i := range c.Runs {
-		t.runs.applyReport(c.Node, &c.Runs[i], late)
+		t.runs.applyReport(c.Node, c.Stamp, &c.Runs[i], late)
 	}
 	t.runs.advanceGangs(c.Node) // a gang (a multi-node job) may have been waiting for one of these runs
 
@@ -117,7 +117,7 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 		}
 		if run := runs.Get(t, "id", report.Run); run != nil && run.Kind == model.KindJob {
 			const late = false
-			t.applyReport(r.Node, report, late)
+			t.applyReport(r.Node, r.Stamp, report, late)
 		}
 	}
 }

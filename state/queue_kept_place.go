@@ -237,7 +237,7 @@ func (v View) KeptPlaces(now time.Time) (ended []*model.Run) {
 		if run == nil || !run.Phase.IsTerminal() {
 			continue
 		}
-		if now.Sub(run.Times.Ended).Abs() < stopGrace(run)+keptPlaceSlack {
+		if now.Sub(run.EndReportedAt()).Abs() < stopGrace(run)+keptPlaceSlack {
 			ended = append(ended, run)
 		}
 	}

@@ -426,12 +426,12 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	if run.Phase.CanBecome(model.PhaseStarting) {
 		t.volumes.releaseSpace(run.Volume)
 	}
-	t.endAt(run, livedMS, phase, reason, message)
+	t.endAt(run, t.at, livedMS, phase, reason, message)
 }
 
-// endAt finishes a run whose total run time was livedMS milliseconds. The run's devices stay allocated until the node
-// confirms that they are free.
-func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason, message string) {
+// endAt finishes a run that ended at the given time, after running for livedMS milliseconds. The run's devices stay
+// allocated until the node confirms that they are free.
+func (t runRules) endAt(run *model.Run, at time.Time, livedMS int64, phase model.Phase, reason, message string) {
 	n := *run
 	n.Desired = model.RunDesiredStopped
 	n.ExpiresAt = time.Time{}
@@ -469,7 +469,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 	t.instances.addPastCost(n.Instance, n.Cost)
 	t.devices.markReleasing(&n)
 	t.keepLog(&n)
-	t.setPhase(&n, phase, reason, message)
+	t.setPhaseAt(&n, at, phase, reason, message)
 	t.askGangForIdleReports(&n)
 	// Count the outcome for or against the run's node and GPUs, so that faulty ones are noticed.
 	t.noteEndOnPlaces(&n, time.Duration(livedMS-n.Unused.StartupMS)*time.Millisecond)
@@ -478,12 +478,24 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 
 // setPhase advances run n to a later phase and stores it.
 func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message string) {
+	t.setPhaseAt(n, t.at, phase, reason, message)
+}
+
+// setPhaseAt is like setPhase, for a phase that began at the given time, which may be in the past.
+func (t runRules) setPhaseAt(n *model.Run, at time.Time, phase model.Phase, reason, message string) {
 	n.Phase = phase
 	n.Reason = reason
 	n.Message = message
-	n.Since = t.at
+	n.Since = at
 	n.AwaitsDependencies = false
-	n.Times.SetPhaseTime(phase, t.at)
+	n.Times.SetPhaseTime(phase, at)
+
+	n.ReportedAt = time.Time{}
+	if at.Before(t.at) {
+		n.ReportedAt = t.at
+		t.hasLateReport = true
+	}
+
 	t.put(n)
 	t.addEventOf("run."+string(phase), n, reason, message)
 

@@ -206,3 +206,25 @@ func (t runRules) warnOfMaxDuration(r *model.Run) {
 			words.Seconds(r.Spec.MaxDuration), describeGrace(r, r.Spec.MaxDurationGrace())),
 	})
 }
+
+// recordFrozenTime records how long an active run has been frozen on a full disk, which postpones its end.
+func (t runRules) recordFrozenTime(id string, frozenMS int64) {
+	if frozenMS <= 0 {
+		return
+	}
+	run := runs.Get(t, "id", id)
+	if frozenMS <= run.FrozenMS {
+		return
+	}
+
+	updated := *run
+	updated.FrozenMS = frozenMS
+
+	// The run has as much time left as before, so its owner needs no second notification.
+	if old := run.Warnings.Of(model.ReasonMaxDuration); old != nil {
+		postponed := *old
+		postponed.EndsAt = updated.LatestEnd()
+		updated.Warnings = run.Warnings.With(postponed)
+	}
+	t.put(&updated)
+}

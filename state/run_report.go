@@ -2,6 +2,7 @@ package state
 
 import (
 	"reflect"
+	"time"
 
 	"berth/internal/message"
 	"berth/model"
@@ -12,8 +13,9 @@ import (
 //
 // Some cases concern gangs. A gang is a job whose runs, called ranks, start and stop together.
 
-// applyReport applies a node's report of a run's phase. late is true if a newer report has already been applied.
-func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
+// applyReport applies a node's report of a run's phase. sent is when the node sent it, and late is true if a newer
+// report has already been applied.
+func (t runRules) applyReport(node string, sent model.BootTimestamp, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
 	// Ignore a report about an earlier placement of the run. Each placement has its own epoch.
 	samePlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
@@ -50,15 +52,17 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	if !run.Phase.CanBecome(r.Phase) {
 		return // a run never goes back to an earlier phase
 	}
+
+	at := t.phaseTime(run, r, sent)
 	if r.Phase.IsTerminal() {
-		t.applyFinalReport(run, r, livedMS)
+		t.applyFinalReport(run, r, at, livedMS)
 		return
 	}
 
 	t.setInstanceAccess(run, r)
 
 	updated := *run
-	t.setPhase(&updated, r.Phase, r.Reason, r.Message)
+	t.setPhaseAt(&updated, at, r.Phase, r.Reason, r.Message)
 }
 
 // applySamePhaseReport applies a report that leaves the run in its current phase, but may change its reason, its
@@ -90,7 +94,7 @@ func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late 
 }
 
 // applyFinalReport finishes a run that its node has reported in a terminal phase.
-func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS int64) {
+func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, at time.Time, livedMS int64) {
 	updated := *run
 	updated.ExitCode = r.ExitCode
 	updated.OOM = r.OOM
@@ -124,7 +128,7 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 		reason = model.ReasonEndedBeforeLauncher
 		message = "container exited before rank 0 finished"
 	}
-	t.endAt(&updated, livedMS, phase, reason, message)
+	t.endAt(&updated, at, livedMS, phase, reason, message)
 }
 
 // addPressureEvent adds an event if a running container has just run low on a resource, or has recovered.

@@ -456,6 +456,8 @@ type DeleteWorkspace struct {
 	Idle bool `cbor:"2,keyasint,omitempty"`
 	// LoseVolumes allows the deletion even if owners would lose access to their files.
 	LoseVolumes bool `cbor:"3,keyasint,omitempty"`
+	// KeepsNames keeps the titles of the workspace's projects for usage reports. The leader sets it.
+	KeepsNames bool `cbor:"4,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *DeleteWorkspace) apply(t *entryTx) error {
@@ -495,6 +497,9 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	deleted.ModifyIndex = t.index
 	workspaces.Put(t, &deleted)
 
+	if c.KeepsNames {
+		t.workspaces.keepProjectNames(deleted.ID, slices.Collect(t.view().Projects(deleted.ID))...)
+	}
 	t.workspaces.deleteObjects(deleted.ID)
 	t.removeTargets(func(target *model.NotificationTarget) bool { return target.Workspace == deleted.ID })
 	t.addEventOf("workspace.deleted", &deleted, "",

@@ -98,6 +98,8 @@ func (c *UpdateProject) apply(t *entryTx) error {
 // DeleteProject deletes a project that has no instances. Its usage records are kept under the project's ID.
 type DeleteProject struct {
 	ID string `cbor:"1,keyasint"`
+	// KeepsName keeps the project's title for usage reports. The leader sets it.
+	KeepsName bool `cbor:"2,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *DeleteProject) apply(t *entryTx) error {
@@ -116,6 +118,9 @@ func (c *DeleteProject) apply(t *entryTx) error {
 			Advise("Delete the project's instances first")
 	}
 
+	if c.KeepsName {
+		t.workspaces.keepProjectNames(old.Workspace, old)
+	}
 	projects.Delete(t, old)
 	t.result.Object = old.ID
 	t.workspaces.addProjectEvent(old, "deleted")

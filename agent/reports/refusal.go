@@ -78,6 +78,7 @@ func replaceRefused(report model.Report) []model.Report {
 			LivedMS:     r.LivedMS,
 			Unused:      r.Unused,
 			HasNoVolume: r.HasNoVolume,
+			At:          r.At,
 		})
 	}
 

@@ -47,18 +47,26 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 	return ctx // the request is anonymous
 }
 
+// KeyLimitError denies a request to a caller whose API key is valid, but isn't meant for such requests.
+type KeyLimitError struct {
+	error
+	Caller Principal
+}
+
+func (e *KeyLimitError) Unwrap() error { return e.error }
+
 // admitWithinKeyLimits returns the request's context with the caller and their session added to it. Some API keys are
 // only good for certain requests, so if the caller's key doesn't allow this one, it adds an error instead.
 func admitWithinKeyLimits(r *http.Request, caller Principal, s session) context.Context {
 	ctx := r.Context()
 	if err := checkReadOnly(r, caller); err != nil {
-		return WithAuthError(ctx, err)
+		return WithAuthError(ctx, &KeyLimitError{err, caller})
 	}
 	if err := checkDrainer(r, caller); err != nil {
-		return WithAuthError(ctx, err)
+		return WithAuthError(ctx, &KeyLimitError{err, caller})
 	}
 	if err := checkServicesOnly(r, caller); err != nil {
-		return WithAuthError(ctx, err)
+		return WithAuthError(ctx, &KeyLimitError{err, caller})
 	}
 
 	return withCredential(ctx, caller, s)

@@ -122,7 +122,7 @@ func (f *findings) checkReleases(v *api.View, n *model.Node) {
 	for d := range v.NodeDevices(n.ID) {
 		for _, holder := range d.Holders {
 			run := v.Run(holder.Run)
-			endedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.Times.Ended) > maxReleaseTime
+			endedLongAgo := run != nil && run.Phase.IsTerminal() && v.Now().Sub(run.EndReportedAt()) > maxReleaseTime
 			if d.State == gpu.Releasing && endedLongAgo {
 				about := aboutNode(n, model.SeverityWarning, codeDeviceReleasing, "")
 				about.More = v.WithHardwareNames("berth admin device get " + d.UUID)

@@ -78,6 +78,13 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 	}
 	q.By = report.By
 	report.Items = append(report.Items, v.LiveCosts().Usage(q)...)
+
+	report.WorkspaceName = v.WorkspaceNameInUsage(report.Workspace)
+	for i := range report.Items {
+		row := &report.Items[i]
+		row.WorkspaceName = v.WorkspaceNameInUsage(row.Workspace)
+		row.ProjectName = v.ProjectNameInUsage(row.Project)
+	}
 	return report, nil
 }
 

@@ -26,7 +26,7 @@ func registerStatus(r *api.Router) {
 
 type statusInput struct {
 	api.ReadOptions
-	All bool `query:"all" doc:"return one warning per object instead of grouping identical problems"`
+	All bool `query:"all" doc:"return one warning per object instead of grouping identical problems, and all of ending_soon"`
 }
 
 // getStatus builds the overview that `berth status` shows: totals for the cluster, and warnings about anything that
@@ -107,6 +107,11 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	}
 
 	overview.EndingSoon = endingSoon(v)
+	if !in.All && len(overview.EndingSoon) > maxEndings {
+		overview.EndingSoonOmitted = len(overview.EndingSoon) - maxEndings
+		overview.EndingSoon = overview.EndingSoon[:maxEndings]
+	}
+
 	overview.LongestWaiting = longestWaiting(v)
 	warnAboutPrices(v, overview)
 	warnAboutTargets(v, overview)
@@ -164,7 +169,7 @@ func longestWaiting(v *api.View) *model.WaitingRun {
 	return nil
 }
 
-// maxEndings limits how many expiring objects the cluster's status lists.
+// maxEndings limits how many expiring objects the cluster's status lists by default.
 const maxEndings = 20
 
 // endingSoon returns the visible instances that are about to be stopped or deleted, soonest first.
@@ -203,5 +208,5 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 	slices.SortFunc(expiring, func(x, y model.ExpiringObject) int {
 		return cmp.Or(x.EndsAt.Compare(y.EndsAt), cmp.Compare(x.Run, y.Run))
 	})
-	return expiring[:min(len(expiring), maxEndings)]
+	return expiring
 }

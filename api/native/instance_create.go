@@ -18,6 +18,9 @@ type createInstanceInput struct {
 	Body            model.CreateInstanceRequest
 }
 
+// IsDryRun keeps a denied dry run out of the audit log.
+func (in *createInstanceInput) IsDryRun() bool { return in.Body.DryRun }
+
 func registerInstanceCreate(r *api.Router) {
 	api.AddObject(r, "POST /instances", "create-instance",
 		"Create and start an instance", createInstance, api.ReturnCreated)

@@ -26,6 +26,9 @@ type againInput struct {
 	Body model.AgainRequest
 }
 
+// IsDryRun keeps a denied dry run out of the audit log.
+func (in *againInput) IsDryRun() bool { return in.Body.DryRun }
+
 func registerJobAgain(r *api.Router) {
 	api.AddObject(r, "GET /instances/{id}/source", "get-job-source",
 		"Get the image, command and code for a job or array", api.WithTarget(getSource))

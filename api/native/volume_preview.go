@@ -22,7 +22,7 @@ type previewDeletionOutput struct{ Body *model.DeletionPreview }
 func registerDeletionPreview(r *api.Router) {
 	api.AddRoute(r, "POST /workspaces/{id}/preview-deletion", "preview-deletion",
 		"Show what a deletion or a shorter retention would delete, with sizes. Changes nothing",
-		api.WithTarget(previewDeletion))
+		api.WithTarget(previewDeletion), api.ChangesNothing)
 }
 
 // previewDeletion tries the commands that the real requests would propose.

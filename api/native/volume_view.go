@@ -123,7 +123,7 @@ func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 		return false
 	}
 	last := lastRunOn(v, volume)
-	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.Times.Ended) < time.Minute)
+	return last != nil && (last.Phase.IsActive() || v.Now().Sub(last.EndReportedAt()) < time.Minute)
 }
 
 // countBackups tallies the backup status of the volumes that the caller can see.

@@ -9,7 +9,8 @@ import (
 	"berth/model"
 )
 
-// TestCheck checks that POST /check gives the answers of the real requests, in order, and changes nothing.
+// TestCheck checks that POST /check gives the answers of the real requests, in order, and changes nothing
+// but the audit log.
 func TestCheck(t *testing.T) {
 	r := newRig(t)
 	decode[model.Template](t, r.request("POST", "templates", `{"name":"home","image":"demo"}`), 201)
@@ -62,7 +63,12 @@ func TestCheck(t *testing.T) {
 		wantProblem(t, check(anna, request), 422, model.CodeInvalid, "can't check")
 	}
 
-	if now := r.View().Index(); now != index {
+	// The only entry is the audit record of the denied request.
+	if now := r.View().Index(); now != index+1 {
 		t.Errorf("the checks moved the state from index %d to %d", index, now)
+	}
+	records := decode[api.Page[model.AuditRecord]](t, r.request("GET", "audit?actor=eve", ""), 200).Items
+	if len(records) != 1 || records[0].Action != "start_instance" || records[0].Result != string(model.CodeDenied) {
+		t.Errorf("eve has the audit records %+v", records)
 	}
 }

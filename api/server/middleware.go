@@ -72,6 +72,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		isAPIRequest := req.Dialect != nil || strings.HasPrefix(route, api.BasePath)
 		needsCaller := isAPIRequest && !isWorker
 		if needsCaller && callerErr != nil {
+			a.AuditCallerError(r.Context(), pattern, callerErr)
 			api.WriteError(recorder, r, callerErr)
 			return
 		}

@@ -12,6 +12,7 @@ import (
 // way, so the replicated state can't work out these values itself:
 //
 //   - random IDs
+//   - the switches that choose the current version of a changed rule
 //   - the reason, if any, why no node could ever run an instance
 //   - the timestamp at which a placed run's first lease starts (a lease is the time that a run may continue without
 //     contacting the cluster)
@@ -21,6 +22,10 @@ func (l *Leader) Prepare(view state.View, by state.Caller, cmd state.Command) {
 		ensureID(&c.ID)
 	case *state.CreateProject:
 		ensureID(&c.ID)
+	case *state.DeleteWorkspace:
+		c.KeepsNames = true
+	case *state.DeleteProject:
+		c.KeepsName = true
 	case *state.CreateReservation:
 		ensureID(&c.ID)
 	case *state.AddAuthorizedKey:

@@ -3,6 +3,7 @@ package exalsius
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -139,8 +140,9 @@ func withExalsiusTerms(err error, id string) error {
 	case model.CodeNotFound:
 		return workspaceNotFound(id)
 	case model.CodeDenied:
-		return model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
+		reworded := model.Errorf(model.CodeDenied, "workspace %s belongs to another user: "+
 			"only that user or an organization owner or admin can change it or read its logs", id)
+		return errors.Join(reworded, err) // the client gets the first error, and err names the object for the audit log
 	}
 	return err
 }

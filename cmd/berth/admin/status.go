@@ -33,7 +33,8 @@ This works even when the cluster has no leader.
 Cluster admins also see server health and any problems found by berth admin doctor on each node.
 
 Problems that affect 3 or more nodes are grouped, and the node table is hidden in clusters
-with more than 10 nodes. Use --all to see everything.`,
+with more than 10 nodes. Of the runs that end soon, the first 20 are listed. Use --all to see
+everything.`,
 		Example: `  berth status
   berth status --all
   berth status -o json | jq .devices`,
@@ -71,7 +72,7 @@ with more than 10 nodes. Use --all to see everything.`,
 		}),
 	}
 
-	command.Flags().BoolVar(&showAll, "all", false, "list every node and problem individually")
+	command.Flags().BoolVar(&showAll, "all", false, "list every node, problem and ending run")
 	return command
 }
 
@@ -166,6 +167,9 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 		ending = n.WithOwner(e.Owner, e.Name, ending)
 		ending = n.InWorkspace(e.Workspace, ending)
 		a.PrintLine("ENDING SOON: %s %s", cmp.Or(e.Name, e.Run), ending)
+	}
+	if s.EndingSoonOmitted > 0 {
+		a.PrintLine("ENDING SOON: %d more. To list them: berth status --all", s.EndingSoonOmitted)
 	}
 	return nil
 }

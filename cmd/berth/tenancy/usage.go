@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -81,7 +82,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := showUsage(c.Context(), a, cl, report); err != nil {
+			if err := showUsage(a, report); err != nil {
 				return err
 			}
 
@@ -100,22 +101,21 @@ func UsageCommand(a *cli.App) *cobra.Command {
 }
 
 // showUsage prints a usage report in the selected output format.
-func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model.UsageReport) error {
-	n := cli.NewNameResolver(ctx, cl)
+func showUsage(a *cli.App, report *model.UsageReport) error {
 	switch {
 	case a.IsMachineReadable():
 		return a.WriteDocument(report)
 	case a.Format == "csv":
-		return writeUsageCSV(a, n, report)
+		return writeUsageCSV(a, report)
 	}
 
-	columns := append(usageColumns(n, report.By), unusedColumns(&report.Total)...)
+	columns := append(usageColumns(report.By), unusedColumns(&report.Total)...)
 	rows := slices.Clone(report.Items)
 	switch {
 	case len(report.By) == 0:
 		rows = []model.UsageRow{report.Total}
 	case !a.NoHeaders:
-		a.PrintLine("%s", usageTitle(n, report))
+		a.PrintLine("%s", usageTitle(report))
 
 		// Add the total as a last row, labeled in its first column.
 		rows = append(rows, report.Total)
@@ -132,7 +132,7 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 }
 
 // usageTitle says whose costs a report covers, and for which days.
-func usageTitle(n *cli.NameResolver, report *model.UsageReport) string {
+func usageTitle(report *model.UsageReport) string {
 	users := "all users"
 	if report.User != "" {
 		users = report.User
@@ -140,7 +140,7 @@ func usageTitle(n *cli.NameResolver, report *model.UsageReport) string {
 
 	workspaces := "all your workspaces"
 	if report.Workspace != "" {
-		workspaces = "workspace " + n.Workspace(report.Workspace)
+		workspaces = "workspace " + cmp.Or(report.WorkspaceName, report.Workspace)
 	}
 
 	period := "all time"
@@ -190,34 +190,34 @@ func forecastText(period, end string, p *model.SpendingPeriod) string {
 }
 
 // dimensionCells maps each --by dimension to a function that returns its value in a row.
-var dimensionCells = map[string]func(*cli.NameResolver, *model.UsageRow) string{
-	"workspace": func(n *cli.NameResolver, r *model.UsageRow) string { return n.Workspace(r.Workspace) },
-	"user":      func(_ *cli.NameResolver, r *model.UsageRow) string { return r.User },
-	"project":   func(n *cli.NameResolver, r *model.UsageRow) string { return n.Project(r.Project) },
-	"gpu_type":  func(_ *cli.NameResolver, r *model.UsageRow) string { return r.GPUType },
-	"model":     func(_ *cli.NameResolver, r *model.UsageRow) string { return r.Model },
-	"day": func(_ *cli.NameResolver, r *model.UsageRow) string {
+var dimensionCells = map[string]func(*model.UsageRow) string{
+	"workspace": func(r *model.UsageRow) string { return cmp.Or(r.WorkspaceName, r.Workspace) },
+	"user":      func(r *model.UsageRow) string { return r.User },
+	"project":   func(r *model.UsageRow) string { return cmp.Or(r.ProjectName, r.Project) },
+	"gpu_type":  func(r *model.UsageRow) string { return r.GPUType },
+	"model":     func(r *model.UsageRow) string { return r.Model },
+	"day": func(r *model.UsageRow) string {
 		if r.Day == nil {
 			return ""
 		}
 		return r.Day.String()
 	},
-	"hour": func(_ *cli.NameResolver, r *model.UsageRow) string { return r.Hour.Format("2006-01-02T15:04Z") },
+	"hour": func(r *model.UsageRow) string { return r.Hour.Format("2006-01-02T15:04Z") },
 }
 
 // usageColumns returns a column for each dimension in by, followed by the cost and time columns.
-func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageRow] {
+func usageColumns(by []string) []output.Column[model.UsageRow] {
 	var columns []output.Column[model.UsageRow]
 	for _, d := range by {
 		cell := dimensionCells[d]
 		if d == "hour" { // the format in dimensionCells is meant for CSV, so use a more readable one
-			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
+			cell = func(r *model.UsageRow) string { return words.Time(r.Hour) }
 		}
 
 		if cell != nil {
 			columns = append(columns, output.Column[model.UsageRow]{
 				Title: strings.ToUpper(strings.ReplaceAll(d, "_", " ")),
-				Cell:  func(r *model.UsageRow) string { return cell(n, r) },
+				Cell:  cell,
 			})
 		}
 	}
@@ -265,7 +265,7 @@ func unusedColumns(total *model.UsageRow) (columns []output.Column[model.UsageRo
 	return columns
 }
 
-func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) error {
+func writeUsageCSV(a *cli.App, report *model.UsageReport) error {
 	var header []string
 	for _, d := range report.By {
 		if d == "workspace" {
@@ -290,7 +290,7 @@ func writeUsageCSV(a *cli.App, n *cli.NameResolver, report *model.UsageReport) e
 			if d == "workspace" {
 				cells = append(cells, r.Workspace)
 			}
-			cells = append(cells, dimensionCells[d](n, r))
+			cells = append(cells, dimensionCells[d](r))
 		}
 		cells = append(cells,
 			words.DecimalMoney(r.Spent), number(r.Spent), number(r.MS), number(r.GPUMS), number(r.Runs),

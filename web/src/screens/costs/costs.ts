@@ -1,15 +1,13 @@
 // Loads the costs of a period, grouped by one dimension: person, project, workspace or GPU type.
 //
 // The scope is a workspace, or "*" for all workspaces. Times are in milliseconds since the epoch.
-import { api, bodyOf, listAll } from "../../api";
+import { api, bodyOf } from "../../api";
 import { gpuName } from "../../format";
 import { eventsOf, useResource } from "../../live";
-import { findWorkspace } from "../../me";
 import type { UsageRow } from "../../model";
 import { color, colorOf, projectColor, type Use } from "../../people";
 import type { Resource } from "../../resource";
 import { query } from "../../router";
-import { workspaceName } from "../workspaces";
 import { dayOf, type Period, periodAt, stepsUntil } from "./period";
 import { type Group, sumRows, type Sums } from "./sums";
 
@@ -36,22 +34,8 @@ function useRows(workspace: string, from: number, until: number, by: Column[], g
 
   return useResource(load, [workspace, from, until, by.join(), growing], {
     polls: growing,
-    changedBy: growing ? eventsOf("run.succeeded", "run.failed", "run.stopped") : undefined,
+    changedBy: growing ? eventsOf("run.succeeded", "run.failed", "run.stopped", "project.") : undefined,
   });
-}
-
-const listProjects = (id: string) =>
-  listAll<{ id: string; title: string }>((page) =>
-    api.GET("/berth/v1/workspaces/{id}/projects", { params: { path: { id }, query: page } }),
-  );
-
-/** Loads the titles of all projects in the given workspaces, keyed by project ID. */
-function useProjectTitles(workspaces: string[]) {
-  const load = async () => {
-    const lists = await Promise.all(workspaces.map(listProjects));
-    return new Map(lists.flat().map(({ id, title }) => [id, title]));
-  };
-  return useResource(load, [workspaces.join()], { changedBy: eventsOf("project.") });
 }
 
 /**
@@ -65,7 +49,6 @@ export function useCosts(
   present: number,
 ): { groups?: Group[]; sources: Resource<unknown>[] } {
   const columns: Column[] = [period.unit === "day" ? "hour" : "day", by];
-  if (by === "project") columns.push("workspace"); // needed to look up the project's title
 
   // Split the period at the start of the current month, so that only this month's rows are polled.
   const monthStart = periodAt("month", present).from;
@@ -74,22 +57,17 @@ export function useCosts(
   const recent = useRows(scope, split, period.until, columns, present < period.until);
   const rows = earlier.value.value && recent.value.value && [...earlier.value.value, ...recent.value.value];
 
-  // Look up project titles in the workspaces that the user can still see.
-  const projectRows = rows?.filter(({ project, workspace }) => project && findWorkspace(workspace)) ?? [];
-  const workspaces = new Set(projectRows.map(({ workspace }) => workspace!));
-  const titles = useProjectTitles([...workspaces].sort());
+  const sources = [earlier, recent];
+  if (!rows) return { sources };
 
-  const sources = [earlier, recent, titles];
-  if (!rows || !titles.value.value) return { sources };
-
-  const projectTitles = titles.value.value;
+  const names = new Map(rows.map((row) => [row[by], by === "project" ? row.project_name : row.workspace_name]));
   const totals = sumRows(rows, (row) => row[by] ?? "", period, stepsUntil(period, present));
-  const groups = totals.map((sums, rank) => groupOf(sums, by, rank, projectTitles));
+  const groups = totals.map((sums, rank) => groupOf(sums, by, rank, names.get(sums.id)));
   return { groups, sources };
 }
 
 /** Adds a name and a color to a group's sums. Workspaces and GPU types take the palette's colors in order of cost. */
-function groupOf(sums: Sums, by: Dimension, rank: number, projectTitles: Map<string, string>): Group {
+function groupOf(sums: Sums, by: Dimension, rank: number, serverName = sums.id): Group {
   const { id } = sums;
   if (by === "user") return { ...sums, name: id, color: (use?: Use) => color(id, use) };
 
@@ -98,11 +76,8 @@ function groupOf(sums: Sums, by: Dimension, rank: number, projectTitles: Map<str
     return { ...sums, name, color: (use?: Use) => color("", use) };
   }
 
-  if (by === "project") {
-    const name = projectTitles.get(id) ?? "Deleted project";
-    return { ...sums, name, color: (use?: Use) => projectColor(name, use) };
-  }
+  if (by === "project") return { ...sums, name: serverName, color: (use?: Use) => projectColor(serverName, use) };
 
-  const name = by === "workspace" ? workspaceName(id) : gpuName(id);
+  const name = by === "workspace" ? serverName : gpuName(id);
   return { ...sums, name, color: (use?: Use) => colorOf(rank, use) };
 }

@@ -96,6 +96,7 @@ export function Problems({ runs }: { runs: SweepRun[] }) {
           {nameTasks(affected)}: {problem}.
         </p>
       ))}
+      {byProblem.size > maxProblems && <p class="warn">And {byProblem.size - maxProblems} more.</p>}
     </>
   );
 }

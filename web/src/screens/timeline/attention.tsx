@@ -48,6 +48,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     return isMe(run.owner) || canManage(workspace);
   });
   if (ending.length === 0) return null;
+  const omitted = status?.ending_soon_omitted ?? 0;
 
   const sentenceOf = ({ instance, name, ends_at }: (typeof ending)[number]) => (
     <>
@@ -69,6 +70,11 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
           );
         })}
       </ul>
+      {omitted > 0 && (
+        <p class="soft">
+          {omitted} more not shown. To list them, run <code>berth status --all</code>.
+        </p>
+      )}
     </DialogButton>
   );
 
@@ -79,7 +85,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
         sentenceOf(ending[0])
       ) : (
         <>
-          <b>{ending.length} runs</b> end soon, the first at {when(firstEnd, now)}.
+          <b>{omitted > 0 ? `At least ${ending.length}` : ending.length} runs</b> end soon, the first at {when(firstEnd, now)}.
         </>
       )}
     </AttentionItem>
