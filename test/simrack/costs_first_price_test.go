@@ -53,6 +53,58 @@ func TestFirstPriceAppliesToRunningWork(t *testing.T) {
 	})
 }
 
+// Every rank of a running gang pays from the first price on, and the job's budget covers them together.
+func TestFirstPriceAppliesToRunningGang(t *testing.T) {
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		server := r.Hosts[0]
+		ranks := []string{"train-0", "train-1"}
+		submit(server.User, "train", "--gang", "2", "--gpus", "2", "--", "sleep", "infinity")
+		for _, rank := range ranks {
+			server.AwaitRunning(rank, 1)
+		}
+		server.Berth("set", "train", "--budget", "6")
+		time.Sleep(151 * time.Second)
+
+		server.Berth("admin", "price", "set", "gpu", "a100", "18")
+		time.Sleep(4 * time.Minute)
+		for _, rank := range ranks {
+			server.AwaitRunning(rank, 1)
+			checkPaidFor(t, r, rank, 4*time.Minute, model.HeartbeatInterval+time.Second)
+		}
+
+		// SIGTERM comes one grace period before the money runs out.
+		time.Sleep(2 * time.Minute)
+		server.Await(`Reason: [a-z ]*budget exceeded`, "get", "train")
+		for _, rank := range ranks {
+			checkPaidFor(t, r, rank, 285*time.Second, 16*time.Second)
+		}
+	})
+}
+
+// A running service pays from the first price until it sleeps, and again once a request wakes it.
+func TestFirstPriceAppliesToRunningService(t *testing.T) {
+	withModelServers(t, Config{Servers: 1}, func(t *testing.T, m *modelServers) {
+		server := m.Hosts[0]
+		anna := server.AddMember("anna")
+		upService(anna, "qwen", "--gpus", "1")
+		server.AwaitRunning("qwen", 1)
+		time.Sleep(91 * time.Second)
+
+		server.Berth("admin", "price", "set", "gpu", "a100", centPerSecond)
+		pricedAt := time.Now()
+		time.Sleep(5 * time.Minute)
+		awaitSleep(server.User, "qwen")
+		time.Sleep(time.Minute)
+		slept, err := server.LatestRun(t.Context(), "qwen")
+		m.Must(err)
+		checkPaidFor(t, m.Rack, "qwen", slept.Times.Ended.Sub(pricedAt), time.Second)
+
+		wantResponse(t, anna.ask("qwen", ""), `^200`)
+		woken, _ := server.AwaitRunning("qwen", 2)
+		checkPaidFor(t, m.Rack, "qwen", time.Since(woken.Times.Starting), 3*time.Second)
+	})
+}
+
 // Once running work has a price, its budget warns it and stops it.
 func TestFirstPriceIsLimitedByBudgets(t *testing.T) {
 	for budget, command := range map[string][]string{

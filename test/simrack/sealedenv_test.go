@@ -82,6 +82,35 @@ func TestJobsGetSealedVariables(t *testing.T) {
 	})
 }
 
+// Any server can open a value that another one sealed, and still can after all of them have restarted.
+func TestSealedVariablesSurviveFailoverAndRestart(t *testing.T) {
+	Run(t, Config{Servers: 3, Workers: 1}, func(t *testing.T, r *Rack) {
+		leader := r.Leader()
+		r.env.Vars = append(r.env.Vars, "WANDB_API_KEY=canary1")
+		atLeader := leader.AddMember("anna")
+		submit(atLeader, "train", "-e", "WANDB_API_KEY", "-e", "LR=readable", "--on", r.Workers()[0].Name,
+			"--", "sleep", "9999")
+		wantVariables(t, atLeader, "train", 1, "WANDB_API_KEY=canary1")
+
+		r.Kill(leader)
+		successor := r.Leader()
+		anna := successor.newUser(apiPort, atLeader.options.Token)
+		anna.Berth("set", "train", "-e", "HF_TOKEN=canary2")
+		anna.Berth("restart", "train")
+		wantVariables(t, anna, "train", 2, "WANDB_API_KEY=canary1", "HF_TOKEN=canary2")
+
+		r.Kill(Without(r.Hosts, leader)...)
+		for _, h := range r.Hosts {
+			h.Start()
+		}
+		r.Leader()
+		atLeader.Await(`HF_TOKEN \[redacted\]`, "get", "train")
+		atLeader.Berth("restart", "train")
+		wantVariables(t, atLeader, "train", 3, "WANDB_API_KEY=canary1", "HF_TOKEN=canary2")
+		wantNoCanary(t, leader, atLeader, "get train -o json", "events -o json")
+	})
+}
+
 func TestUpKeepsSealedVariables(t *testing.T) {
 	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
 		root := r.Hosts[0]
