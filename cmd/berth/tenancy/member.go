@@ -3,6 +3,9 @@ package tenancy
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +13,7 @@ import (
 	"berth/cmd/berth/cli"
 	"berth/cmd/berth/output"
 	"berth/cmd/berth/quantity"
+	"berth/internal/words"
 	"berth/model"
 )
 
@@ -86,6 +90,7 @@ Roles (pass as ROLE or --role):
 Workspace owners and admins can add existing users. Only cluster admins can add new ones.
 
 --key also works for existing members. The key covers all of the user's workspaces.
+Their other keys stay valid, and are listed with the command that revokes a lost one.
 To keep two people from sharing a name, --key is rejected for a new member whose name is
 already taken. If it's the same person, add them without --key.`,
 		Example: `  berth member add anna --key
@@ -146,7 +151,33 @@ func createLogin(ctx context.Context, a *cli.App, cl *client.Client, workspace, 
 	}
 
 	a.PrintLine("%s is a member of workspace %s.", user, workspace)
-	return printLogin(ctx, a, cl, key, workspace)
+	if err := printLogin(ctx, a, cl, key, workspace); err != nil {
+		return err
+	}
+	return printOtherKeys(ctx, a, cl, &key.Key)
+}
+
+// printOtherKeys lists the valid keys that a user has besides a new one, and prints how to revoke them. The new key may
+// replace a lost one or be for a second laptop, and only the reader knows which.
+func printOtherKeys(ctx context.Context, a *cli.App, cl *client.Client, created *model.Key) error {
+	keys, err := cli.Keys.All()(ctx, cl)
+	if err != nil {
+		return fmt.Errorf("list the other keys of %s: %w", created.User, err)
+	}
+
+	keys = slices.DeleteFunc(keys, func(k model.Key) bool {
+		return k.User != created.User || k.ID == created.ID || k.Status(time.Now()) != "valid"
+	})
+	if len(keys) == 0 {
+		return nil
+	}
+
+	a.PrintLine("%s has other keys, which still work. If one was lost, revoke it:", created.User)
+	for _, k := range keys {
+		a.PrintLine("  berth key revoke %s   # %s, created %s, last used %s", k.ID,
+			cmp.Or(words.Sanitize(k.Name), "unnamed"), output.Ago(k.CreatedAt), cmp.Or(output.Ago(k.LastUsedAt), "never"))
+	}
+	return nil
 }
 
 func memberSetCommand(a *cli.App) *cobra.Command {
