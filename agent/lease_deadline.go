@@ -11,14 +11,14 @@ import (
 	"berth/runtime"
 )
 
-// A run can have two deadlines, and the earlier one applies. One is the expiry of its lease, which is how long it may
-// keep running without contacting the cluster. The other comes from its max_duration.
+// A run can have three deadlines, and the earliest one applies. One is the expiry of its lease, which is how long it may
+// keep running without contacting the cluster. The others come from its max_duration and its instance's lifetime.
 //
 // A deadline consists of a time for SIGTERM (Term) and a time for SIGKILL (Kill), in milliseconds on the boot clock.
 // If Kill is 0, there is no deadline. Both the agent and the guard, a separate process that outlives berthd, enforce
 // deadlines. This file only computes them, from an input, which is a snapshot of one run's state. lease_guard.go
 // registers them with the guard. The deadlines that are in force are stored in progress.lifecycle, whose Deadline
-// method returns the earlier one and the reason for it.
+// method returns the earliest one and the reason for it.
 
 // startSlack is added to max_duration until the run's process has started, so that the time spent starting it doesn't
 // count against the run. It's twice the timeout for a start.
@@ -90,6 +90,28 @@ func (in *input) estimateMaxDurationKill(limitMS int64) int64 {
 	return in.nowMS() + startSlack.Milliseconds() + limitMS
 }
 
+// lifetimeSlack is how long the node waits after an instance's lifetime has ended. The cluster normally stops the run
+// in that time, as part of deleting the instance.
+const lifetimeSlack = 5 * time.Second
+
+// lifetimeDeadline returns the deadline that the instance's lifetime implies, or the zero value if it has none.
+func (in *input) lifetimeDeadline() checkpoint.Deadline {
+	deleteAt := in.assignment.DeleteAt
+	if deleteAt.IsZero() {
+		return checkpoint.Deadline{}
+	}
+
+	// Convert each time to the boot clock only once, so that the deadline stays put when the wall clock is adjusted.
+	stored := &in.progress.lifecycle
+	if stored.Expiry.Kill != 0 && stored.DeleteAt.Equal(deleteAt) {
+		return stored.Expiry
+	}
+
+	term := in.nowMS() + max(0, deleteAt.Sub(in.wallNow)).Milliseconds() + lifetimeSlack.Milliseconds()
+	grace := time.Duration(in.assignment.Spec.StopGrace) * time.Second
+	return checkpoint.Deadline{Term: term, Kill: term + grace.Milliseconds()}
+}
+
 // awaitsLease reports whether the run can't start yet, because its lease hasn't been granted or is about to expire.
 func (in *input) awaitsLease() bool {
 	if in.assignment.Lease == nil {
@@ -104,7 +126,7 @@ func (in *input) awaitsLease() bool {
 func (in *input) needsDeadlineUpdate() bool {
 	stored := &in.progress.lifecycle
 	lease, maxDuration := in.wantedDeadlines()
-	if lease != stored.Lease || maxDuration != stored.Max {
+	if lease != stored.Lease || maxDuration != stored.Max || in.lifetimeDeadline() != stored.Expiry {
 		return true
 	}
 	deadline, _ := stored.Deadline()
@@ -125,7 +147,7 @@ func (in *input) needsGuardQuery() bool {
 
 	// Even if the agent has no deadline on record, the guard may have stopped a run that has a time limit.
 	exited := in.container == nil || in.container.State == runtime.StateExited
-	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0
+	limited := in.assignment.Lease != nil || in.assignment.Spec.MaxDuration > 0 || !in.assignment.DeleteAt.IsZero()
 	return exited && limited
 }
 
@@ -210,7 +232,11 @@ func (in *input) wasEndedBeforeStart() bool {
 // expiryReport returns the final report for a run that has reached its deadline.
 func (in *input) expiryReport() *model.RunReport {
 	a := in.assignment
-	if _, reason := in.progress.lifecycle.Deadline(); reason == model.ReasonMaxDuration {
+	_, reason := in.progress.lifecycle.Deadline()
+	if reason == model.ReasonLifetime {
+		return newEndReport(a, model.PhaseStopped, model.ReasonLifetime, "reached the end of its lifetime")
+	}
+	if reason == model.ReasonMaxDuration {
 		message := fmt.Sprintf("reached max duration (%s)", words.Seconds(a.Spec.MaxDuration))
 		return newEndReport(a, model.PhaseFailed, model.ReasonMaxDuration, message)
 	}

@@ -63,6 +63,8 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	}
 
 	next.Lease, next.Max = in.wantedDeadlines()
+	next.Expiry = in.lifetimeDeadline()
+	next.DeleteAt = in.assignment.DeleteAt
 	err := r.sendDeadline(ctx, in, &next)
 	if errors.Is(err, guard.ErrEarlier) {
 		// The guard has a later deadline, from a lease renewal that was forgotten when the cluster was restored or
@@ -90,7 +92,7 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	return nil
 }
 
-// sendDeadline sends the guard the earlier of next's two deadlines, or clears the guard's entry if next has neither.
+// sendDeadline sends the guard the earliest of next's deadlines, or clears the guard's entry if next has none.
 func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Lifecycle) error {
 	a := r.agent
 	deadline, _ := next.Deadline()
@@ -108,11 +110,12 @@ func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	d.Notice = a.noticePath(r.run)
 	d.NoticeText = r.expiryNotice(&in, deadline)
 
-	// Only Stop can move a deadline earlier. That's needed for a shortened lease, and for max_duration, which is just
-	// an estimate until the process starts.
+	// Only Stop can move a deadline earlier. That's needed for a shortened lease or lifetime, and for max_duration,
+	// which is just an estimate until the process starts.
 	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
 	fromMaxDuration := deadline.Kill == next.Max.Kill
-	if shortened || fromMaxDuration {
+	fromLifetime := deadline.Kill == next.Expiry.Kill
+	if shortened || fromMaxDuration || fromLifetime {
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)

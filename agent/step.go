@@ -32,6 +32,7 @@ type input struct {
 	openRequests   int                // how many requests the run is serving
 	progress       progress
 	now            time.Duration // the time on the boot clock, which is never 0
+	wallNow        time.Time     // the same moment on the wall clock
 }
 
 // verb is the kind of an action.
@@ -263,6 +264,7 @@ var gracefulReasons = map[string]bool{
 	model.ReasonUnhealthy:       true,
 	model.ReasonLeaseExpired:    true,
 	model.ReasonMaxDuration:     true,
+	model.ReasonLifetime:        true,
 	model.ReasonGangRankEnded:   true,
 	model.ReasonLauncherEnded:   true,
 	model.ReasonOverGPUFraction: true,

@@ -38,6 +38,9 @@ type Assignment struct {
 	// The run must not start until the leader has granted the lease, which is when Lease.End has the node's current
 	// boot ID.
 	Lease *Lease `json:"lease,omitempty"`
+	// DeleteAt is when the instance's lifetime ends, or zero if it has none. If the cluster hasn't stopped the run by
+	// then, the node does.
+	DeleteAt time.Time `json:"delete_at,omitzero"`
 	// AuthorizedKeys are the SSH keys of the instance's owner, in authorized_keys format. The container's SSH server
 	// reads them from a file.
 	AuthorizedKeys []string `json:"authorized_keys,omitempty"`

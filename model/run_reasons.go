@@ -27,7 +27,8 @@ const ReasonShareRevoked = "share_revoked"
 // ReasonStartTimeout means that a run failed because it waited longer than StartTimeout.
 const ReasonStartTimeout = "start_timeout"
 
-// ReasonLifetime marks the warning that an instance will be deleted at its ToBeDeletedAt time.
+// ReasonLifetime marks the warning that an instance will be deleted at its ToBeDeletedAt time. It's also why a node
+// stops a run at that time, if the cluster couldn't.
 const ReasonLifetime = "lifetime"
 
 // ReasonWaitingForPlacement means that the scheduler hasn't tried to place a pending run yet.

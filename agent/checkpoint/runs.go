@@ -36,6 +36,9 @@ type Lifecycle struct {
 	Lease Deadline `json:"lease,omitzero"`
 	// Max is when the run reaches its max_duration.
 	Max Deadline `json:"max,omitzero"`
+	// Expiry is when the run must stop because its instance's lifetime has ended. It was computed from DeleteAt.
+	Expiry   Deadline  `json:"expiry,omitzero"`
+	DeleteAt time.Time `json:"delete_at,omitzero"`
 
 	// Restarts records how the node restarted the run's process on its own, because it couldn't reach the cluster.
 	// After such a restart, StartedMS is backdated by Restarts.EarlierMS, so that the time since StartedMS is the
@@ -53,19 +56,17 @@ type PassedChecks struct {
 	Path bool `json:"path,omitempty"` // the health path has returned a 2xx status
 }
 
-// Deadline returns the earlier of Lease and Max, with the reason to report.
-func (l *Lifecycle) Deadline() (Deadline, string) {
-	hasLease := l.Lease.Kill != 0
-	hasMax := l.Max.Kill != 0
-	if !hasLease && !hasMax {
-		return Deadline{}, ""
+// Deadline returns the earliest of Lease, Max and Expiry, with the reason to report.
+func (l *Lifecycle) Deadline() (earliest Deadline, reason string) {
+	consider := func(d Deadline, why string) {
+		if d.Kill != 0 && (earliest.Kill == 0 || d.Kill < earliest.Kill) {
+			earliest, reason = d, why
+		}
 	}
-
-	leaseEndsFirst := hasLease && (!hasMax || l.Lease.Kill <= l.Max.Kill)
-	if leaseEndsFirst {
-		return l.Lease, model.ReasonLeaseExpired
-	}
-	return l.Max, model.ReasonMaxDuration
+	consider(l.Lease, model.ReasonLeaseExpired)
+	consider(l.Max, model.ReasonMaxDuration)
+	consider(l.Expiry, model.ReasonLifetime)
+	return earliest, reason
 }
 
 // SaveEnd stores a run's final report. Call it before deleting the container, which holds the exit status. A later call
@@ -167,6 +168,7 @@ func (f *File) Lifecycle(run, bootID string) Lifecycle {
 	if l.BootID != bootID {
 		l.Lease = Deadline{}
 		l.Max = Deadline{}
+		l.Expiry = Deadline{}
 	}
 	return l
 }

@@ -72,6 +72,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 
 	a.Name = inst.Name
 	a.Owner = inst.Owner
+	a.DeleteAt = inst.ToBeDeletedAt
 	a.Cache = view.CacheID(inst, run)
 	restrictSSHKeys(&a, run, &inst.SSHKeyRestrictions)
 	if inst.Warning != nil {
