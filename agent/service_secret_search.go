@@ -24,6 +24,12 @@ func (a *Agent) FindSecrets(ctx context.Context, request model.SecretSearch) (fo
 			found, err = a.cfg.Runtime.FindSecretsOnDisk(ctx, request.Disk, request.Search)
 			return err
 		})
+
+		// The container's root filesystem may still show the deleted files. Closing it also tells the cluster that the
+		// volume has changed since its last backup.
+		if logins := request.Search.Logins; logins != nil && logins.Delete {
+			a.files.Close(request.Disk, model.Errorf(model.CodeConflict, "the files are being transferred"))
+		}
 	}
 
 	if err != nil {

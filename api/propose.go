@@ -38,7 +38,7 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 		req.deniedByState.Store(true)
 	}
 	if res.Notice != "" && req.ResponseHeader != nil {
-		req.ResponseHeader.Set(model.NoticeHeader, res.Notice)
+		AddNotice(ctx, res.Notice)
 	}
 	return res, err
 }
@@ -79,4 +79,13 @@ func (v *View) ProposeDeletion(ctx context.Context, findErr error, command func(
 	}
 	_, err := v.Propose(ctx, command())
 	return err
+}
+
+// AddNotice adds a sentence to the response's notice, which clients show to the user.
+func AddNotice(ctx context.Context, notice string) {
+	header := RequestOf(ctx).ResponseHeader
+	if earlier := header.Get(model.NoticeHeader); earlier != "" && earlier != notice {
+		notice = earlier + "; " + notice
+	}
+	header.Set(model.NoticeHeader, notice)
 }

@@ -10,7 +10,8 @@ import (
 // the workspace.
 type TransferOwnershipRequest struct {
 	To           string `json:"to" required:"true" doc:"new owner"`
-	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
+	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets and logins"`
+	DeleteLogins bool   `json:"delete_logins,omitempty" doc:"delete the hidden files in home directories that may hold the owner's logins or history"`
 }
 
 // RenderForNewOwner returns the variables, environment and secrets for an instance of the template after a transfer.

@@ -69,8 +69,9 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	return storeImage(ctx, v, node, agent, workspaceScope, published, publish)
 }
 
-// checkForSecrets returns an error if an image contains one of the caller's secrets, or if the search that ran when the
-// image was saved found anyone's secret. name is the image's name in error messages.
+// checkForSecrets returns an error if an image contains one of the caller's secrets or a token in its settings, or if
+// the search that ran when the image was saved found anyone's secret.
+// name is the image's name in error messages.
 func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string,
 	image model.NodeImage, name string) error {
 	values, err := v.PrivateValues(workspace, v.Caller.User, nil /* variables */, nil /* env */)
@@ -78,10 +79,12 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 		return err
 	}
 
+	search := secretscan.NewSearch(values)
+	search.Logins = &secretscan.Logins{}
 	found, err := agent.FindSecrets(ctx, model.SecretSearch{
 		Image:  image.Reference,
 		Digest: image.Digest,
-		Search: secretscan.NewSearch(values),
+		Search: search,
 	})
 	if err != nil {
 		return api.SearchError("image "+name, err)
@@ -91,4 +94,34 @@ func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, 
 			Advise("Start over from the base image and remove the secret before saving. To publish it anyway, add --allow-secrets")
 	}
 	return nil
+}
+
+// removePublishedCopy removes the copy that the caller published of an image in their own scope, if there is one. It
+// fails without removing anything if the image itself couldn't be removed afterward.
+func removePublishedCopy(ctx context.Context, v *api.View, nodes []*model.Node, own oci.Scope, image oci.Reference) error {
+	workspaceScope := oci.Scope{Workspace: own.Workspace}
+	published := image.PublishedBy(v.Caller.User).String()
+	stored, holders := findInScope(v, nodes, workspaceScope, published)
+	if stored == "" || !v.IsPublisherOf(v.Caller.User, own.Workspace, published) {
+		return nil
+	}
+
+	deleteCopy := setImageNames(workspaceScope, []state.NamedImage{{Reference: published}})
+	deleteImage := setImageNames(own, []state.NamedImage{{Reference: image.String()}})
+	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), deleteCopy, deleteImage); err != nil {
+		return err
+	}
+
+	// The request's idempotency key is for the command that removes the image itself, so don't use v.Propose.
+	result, err := v.Service.Cluster.Propose(ctx, deleteCopy, v.NewRequestCaller())
+	if err != nil {
+		return err
+	}
+	v.Refresh()
+
+	api.AddNotice(ctx, "also removed its published copy, "+published)
+	if result.Notice != "" {
+		api.AddNotice(ctx, result.Notice)
+	}
+	return removeFromNodes(ctx, v, holders, stored)
 }

@@ -51,6 +51,14 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 		holders = []*model.Node{node}
 	}
 
+	// A user who removes an image expects that nobody can read it anymore, so its published copy goes too.
+	ownImage := scope.Owner != "" && scope.Owner == v.Caller.User
+	if ownImage && in.Node == "" && !api.RequestOf(ctx).IsCheck() {
+		if err := removePublishedCopy(ctx, v, nodes, scope, reference); err != nil {
+			return nil, err
+		}
+	}
+
 	// Delete the name before the image, so that the state can refuse if an instance still needs it.
 	name := v.ImageName(scope.StoredName(reference.String()))
 	if name != nil && !isOnOtherNode(v.View, holders, name) {

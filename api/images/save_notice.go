@@ -19,7 +19,7 @@ func noticeForSave(saved *model.SavedImage, dataDir string) string {
 			"(install them outside %s and save again)", listPaths(dataDir, saved.Packages), dataDir))
 	}
 	if len(saved.Logins) > 0 {
-		notes = append(notes, "skipped files that may contain credentials: "+listPaths("/", saved.Logins))
+		notes = append(notes, "skipped personal files that may contain credentials: "+listPaths("/", saved.Logins))
 	}
 	if len(saved.Secrets) > 0 {
 		findings := api.DescribeFindings(saved.Secrets)
@@ -29,7 +29,7 @@ func noticeForSave(saved *model.SavedImage, dataDir string) string {
 }
 
 // maxListedPaths limits how many paths a notice lists.
-const maxListedPaths = 12
+const maxListedPaths = 50
 
 func listPaths(dir string, names []string) string {
 	var paths []string

@@ -42,6 +42,7 @@ func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[
 	}
 
 	search := model.SecretSearch{Image: t.stored, Digest: t.plan.From.Digest, Search: secretscan.NewSearch(values)}
+	search.Search.Logins = &secretscan.Logins{}
 	found, err := t.agent.FindSecrets(ctx, search)
 	if err != nil {
 		return api.SearchError("image "+t.name(), v.ShutdownError(err))

@@ -51,13 +51,20 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 		owner := oci.Scope{Workspace: inst.Workspace, Owner: inst.Owner}
 		image = images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To)
 		if !in.Body.AllowSecrets {
-			if err := checkInstanceForSecrets(ctx, v, inst, cmd.Variables, image); err != nil {
+			if err := checkInstanceForSecrets(ctx, v, inst, cmd.Variables, image, in.Body); err != nil {
 				return nil, err
 			}
 		}
 
 		if image != nil {
 			if err := image.Store(ctx, v); err != nil {
+				return nil, err
+			}
+		}
+
+		// This can't be undone, so it comes last.
+		if in.Body.DeleteLogins {
+			if err := deleteLogins(ctx, v, inst.Name, transferredVolumes(v, inst)); err != nil {
 				return nil, err
 			}
 		}
@@ -144,7 +151,12 @@ func transferVolumeOwnership(
 		return nil, err
 	}
 	if !in.Body.AllowSecrets {
-		if err := checkVolumeForSecrets(ctx, v, volume); err != nil {
+		if err := checkVolumeForSecrets(ctx, v, volume, in.Body); err != nil {
+			return nil, err
+		}
+	}
+	if in.Body.DeleteLogins {
+		if err := deleteLogins(ctx, v, "the volume for "+volume.Name, []*model.Volume{volume}); err != nil {
 			return nil, err
 		}
 	}
@@ -169,7 +181,7 @@ func transferVolumeOwnership(
 	}
 	if imageErr != nil {
 		notice := "the volume was transferred without its image: " + model.ErrorOf(imageErr).Brief()
-		api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
+		api.AddNotice(ctx, notice)
 	}
 	return describeVolume(v, volume.ID, "" /* workspaceRef */)
 }

@@ -20,11 +20,32 @@ func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) e
 		if !isBackupOutdated(v.View, volume.ID) {
 			continue
 		}
+
+		// The search has opened the volume, and closing it would outdate a backup that had just started. refreshBackup
+		// copes with that, at the cost of a second backup.
+		_ = awaitClosed(ctx, v, volume)
 		if err := refreshBackup(ctx, v, volume.ID); err != nil {
 			return api.SearchError("the outdated backup of "+volume.Name, v.ShutdownError(err))
 		}
 	}
 	return nil
+}
+
+// awaitClosed waits for a node to report that it has closed a volume. before is the volume before it was opened.
+func awaitClosed(ctx context.Context, v *api.View, before *model.Volume) error {
+	ctx, cancel := context.WithTimeout(ctx, maxIdleWait)
+	defer cancel()
+
+	for {
+		view := v.Service.Cluster.View()
+		volume := view.Volume(before.ID)
+		if volume == nil || volume.IdleSince.After(before.IdleSince) {
+			return nil
+		}
+		if err := view.Wait(ctx, state.TopicVolumes); err != nil {
+			return model.Errorf(model.CodeConflict, "volume is still in use")
+		}
+	}
 }
 
 // isBackupOutdated reports whether a volume has a backup and has changed since that backup was made.

@@ -30,6 +30,7 @@ var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 // that the new owner will get. image is nil unless a private image is transferred too.
 func checkInstanceForSecrets(
 	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer,
+	request model.TransferOwnershipRequest,
 ) error {
 	values, err := privateValuesOf(v, inst)
 	if err != nil {
@@ -44,7 +45,11 @@ func checkInstanceForSecrets(
 	if err := checkSecretsExist(v, inst.Name, inst); err != nil {
 		return err
 	}
-	if err := searchInstance(ctx, v, inst, variables, secretscan.NewSearch(values)); err != nil {
+	search := secretscan.NewSearch(values)
+	if err := searchInstance(ctx, v, inst, variables, search); err != nil {
+		return err
+	}
+	if err := searchVolumes(ctx, v, inst.Name, transferredVolumes(v, inst), search, request); err != nil {
 		return err
 	}
 	return refreshBackups(ctx, v, transferredVolumes(v, inst))
@@ -79,14 +84,11 @@ func privateValuesOf(v *api.View, inst *model.Instance) (map[string][]string, er
 	return values, nil
 }
 
-// searchInstance returns an error if search finds a secret in an instance's settings, upload or volumes.
+// searchInstance returns an error if search finds a secret in an instance's settings or upload, or if its
+// files can't be searched yet.
 func searchInstance(
 	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, search secretscan.Search,
 ) error {
-	if search.IsEmpty() {
-		return nil
-	}
-
 	scanner := secretscan.NewScanner(search)
 	settings := strings.NewReader(transferredSettings(inst, variables))
 	if err := scanner.Scan(ctx, "its command or settings", settings); err != nil {
@@ -95,7 +97,7 @@ func searchInstance(
 
 	// The upload is the archive of files that was submitted with the instance. Scan it only if state.TransferInstance
 	// will pass it on to the new owner, which it does under this same condition.
-	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil {
+	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil && !search.IsEmpty() {
 		err := scanUpload(ctx, v, scanner, upload)
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return api.SearchError(inst.Name, err)
@@ -109,7 +111,7 @@ func searchInstance(
 		reason := model.Errorf(model.CodeConflict, "its files haven't been restored from backup yet")
 		return api.SearchError(inst.Name, reason)
 	}
-	return searchVolumes(ctx, v, inst.Name, transferredVolumes(v, inst), search)
+	return nil
 }
 
 // envOfInstance returns the environment variables of an instance, its latest run and the earlier runs on its volumes,
@@ -168,7 +170,9 @@ func transferredVolumes(v *api.View, inst *model.Instance) (volumes []*model.Vol
 }
 
 // checkVolumeForSecrets is like checkInstanceForSecrets, but for a detached volume.
-func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
+func checkVolumeForSecrets(
+	ctx context.Context, v *api.View, volume *model.Volume, request model.TransferOwnershipRequest,
+) error {
 	subject := "the volume for " + volume.Name
 
 	// The volume has no instance, so build a stand-in from its last run.
@@ -183,34 +187,58 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	}
 
 	volumes := []*model.Volume{volume}
-	if search := secretscan.NewSearch(values); !search.IsEmpty() {
-		if err := searchVolumes(ctx, v, subject, volumes, search); err != nil {
-			return err
-		}
+	if err := searchVolumes(ctx, v, subject, volumes, secretscan.NewSearch(values), request); err != nil {
+		return err
 	}
 	return refreshBackups(ctx, v, volumes)
 }
 
-// searchVolumes returns an error if search finds a secret on any of the volumes. subject names them in the error.
+// searchVolumes returns an error if search finds a secret on any of the volumes, or if they have logins that request
+// doesn't ask to delete. subject names the volumes in the error.
 func searchVolumes(
 	ctx context.Context, v *api.View, subject string, volumes []*model.Volume, search secretscan.Search,
+	request model.TransferOwnershipRequest,
 ) error {
+	var logins []string
 	for _, volume := range volumes {
-		found, err := searchVolume(ctx, v, volume, search)
+		found, err := searchVolume(ctx, v, volume, search, secretscan.Logins{})
 		if err != nil {
 			return api.SearchError(subject, v.ShutdownError(err))
 		}
+
+		logins = append(logins, personalFiles(found)...)
+		found = slices.DeleteFunc(found, func(f secretscan.Finding) bool { return f.IsPersonal })
 		if len(found) > 0 {
 			return secretsFound(subject, found)
 		}
 	}
+
+	if len(logins) > 0 && !request.DeleteLogins {
+		return model.Errorf(model.CodeConflict,
+			"can't transfer %s: these files may hold its owner's logins or history: %s", subject, joinPaths(logins)).
+			Advise("To delete them and transfer the rest, add --delete-logins. To hand them over too, add --allow-secrets")
+	}
 	return nil
 }
 
+// searchVolume searches a volume for secrets and logins. It fills in the directories in logins.
 func searchVolume(
-	ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search,
+	ctx context.Context, v *api.View, volume *model.Volume, search secretscan.Search, logins secretscan.Logins,
 ) ([]secretscan.Finding, error) {
+	neverCreated := !volume.OnDisk && !volume.IsLost() && volume.RestoredFrom == ""
+	if neverCreated {
+		return nil, nil
+	}
+
 	last := lastKnownRun(v, volume)
+	logins.DataDir = last.Spec.DataDir()
+	for _, variable := range last.Spec.Env {
+		if variable.Name == "HOME" {
+			logins.Home = variable.Value
+		}
+	}
+	search.Logins = &logins
+
 	files, err := findStoredFiles(v, volume, last)
 	if err != nil {
 		return nil, err

@@ -112,7 +112,7 @@ func TestWhichBackupANameMeans(t *testing.T) {
 	nb := r.stoppedNotebook("eve")
 	want("bob", "latest", ofBob)
 	wantProblem(t, r.requestAs(as("adam"), "GET", "volumes/nb/backups/"+ofBob.ID, ""), 404, model.CodeNotFound)
-	decode[model.Volume](t, r.requestAs(as("adam"), "POST", "volumes/"+ofBob.Subject.ID+"/transfer", `{"to":"eve"}`), 200)
+	decode[model.Volume](t, r.requestAs(as("adam"), "POST", "volumes/"+ofBob.Subject.ID+"/transfer", `{"to":"eve","allow_secrets":true}`), 200)
 	want("eve", ofBob.ID, ofBob)
 	wantProblem(t, r.requestAs(as("eve"), "POST", "instances/nb/restore", "{}"), 404, model.CodeNotFound, "nb has no usable backup")
 

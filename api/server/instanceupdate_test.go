@@ -304,7 +304,9 @@ func TestTransferInstance(t *testing.T) {
 
 	wantProblem(t, r.requestAs(anna, "POST", "instances/nb/transfer", `{"to":"eve"}`), 403, model.CodeDenied, "owners and admins")
 
-	a := r.request("POST", "instances/nb/transfer", `{"to":"eve"}`)
+	// The files may have logins, and no node is connected to search them.
+	wantProblem(t, r.request("POST", "instances/nb/transfer", `{"to":"eve"}`), 409, model.CodeConflict, "--allow-secrets")
+	a := r.request("POST", "instances/nb/transfer", `{"to":"eve","allow_secrets":true}`)
 	got := decode[model.Instance](t, a, 200)
 	if notice := a.Header.Get(model.NoticeHeader); !strings.Contains(notice, "weren't transferred from anna to eve") || strings.Contains(notice, "canary") {
 		t.Errorf("notice %q", notice)

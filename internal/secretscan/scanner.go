@@ -93,12 +93,25 @@ func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 			return err
 		}
 
+		name := path.Join("/", entry.Name)
+		var head []byte
+		if logins := s.search.Logins; logins != nil && IsSettingsFile(name, logins.Home) {
+			head, err = io.ReadAll(io.LimitReader(entries, MaxSettingsBytes))
+			if err != nil {
+				return fmt.Errorf("read archive: %w", err)
+			}
+			s.ScanSettings(name, head)
+		}
+		if len(s.search.Fingerprints) == 0 {
+			continue
+		}
+
 		header := bytes.NewBufferString(entry.Linkname + "\n")
 		for _, value := range entry.PAXRecords {
 			header.WriteString(value + "\n")
 		}
 
-		if err := s.Scan(ctx, path.Join("/", entry.Name), io.MultiReader(header, entries)); err != nil {
+		if err := s.Scan(ctx, name, io.MultiReader(header, bytes.NewReader(head), entries)); err != nil {
 			return err
 		}
 	}

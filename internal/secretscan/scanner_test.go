@@ -73,7 +73,7 @@ func TestNothingShowsTheValue(t *testing.T) {
 	_ = w.WriteHeader(&tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: value})
 	search := NewSearch(map[string][]string{"TOKEN": {value}})
 	s := NewScanner(search)
-	if err := s.ScanTar(t.Context(), &archive); err != nil || fmt.Sprint(s.Findings()) != "[{TOKEN a file whose name contains a secret} {TOKEN /link}]" {
+	if err := s.ScanTar(t.Context(), &archive); err != nil || fmt.Sprint(s.Findings()) != "[{TOKEN a file whose name contains a secret false} {TOKEN /link false}]" {
 		t.Errorf("%v, %v", s.Findings(), err)
 	}
 	if sent, _ := json.Marshal(search); len(scan(t, value, bytes.NewReader(sent))) > 0 {

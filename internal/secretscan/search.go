@@ -15,6 +15,8 @@ const maxBytes = 96
 type Search struct {
 	Salt         uint64        `json:"salt"`
 	Fingerprints []Fingerprint `json:"fingerprints"`
+	// Logins, if not nil, also looks for credentials that berth was never given.
+	Logins *Logins `json:"logins,omitempty"`
 }
 
 // Fingerprint recognizes one form of a secret: its value or a token in it, either plain or in an encoding such as
@@ -34,6 +36,8 @@ type Fingerprint struct {
 type Finding struct {
 	Secret string `json:"secret"`
 	File   string `json:"file"`
+	// IsPersonal means that File is a file or directory that may hold logins or history. Secret is then empty.
+	IsPersonal bool `json:"is_personal,omitempty"`
 }
 
 // NewSearch returns a Search for values, which is keyed by secret name.
@@ -71,7 +75,7 @@ func (s Search) fingerprint(name, form string) Fingerprint {
 }
 
 // IsEmpty reports whether there is nothing to look for.
-func (s Search) IsEmpty() bool { return len(s.Fingerprints) == 0 }
+func (s Search) IsEmpty() bool { return len(s.Fingerprints) == 0 && s.Logins == nil }
 
 // sum returns the SHA-256 hash of the 8-byte salt followed by text.
 func (s Search) sum(text []byte) [sha256.Size]byte {

@@ -13,6 +13,8 @@ import (
 
 	"berth/internal/message"
 	"berth/internal/words"
+	berthoci "berth/model/oci"
+	"berth/model/setupcache"
 	"berth/runtime"
 	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/layerdiff"
@@ -50,10 +52,13 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 			"%w: nothing to save: the volume has no root filesystem changes based on this image", runtime.ErrInvalid)
 	}
 
+	_, name := berthoci.CutScope(spec.Name)
 	request := layerdiff.Request{
 		Upper: filepath.Join(disk, runtime.DiskRoot, runtime.LayerUpper),
 		Data:  filepath.Join(disk, runtime.DiskData),
 		Home:  envValue(oci.Process.Env, "HOME"),
+
+		IsSetup: setupcache.IsImage(name),
 	}
 
 	// AddLayer calls writeChanges to produce the new layer, and tells it how large the layer can be.

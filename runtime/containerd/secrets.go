@@ -3,6 +3,7 @@ package containerd
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 
 	"berth/internal/secretscan"
 	"berth/runtime"
@@ -34,6 +35,12 @@ func (r *Runtime) FindSecretsOnDisk(
 		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
 
+	if search.Logins != nil && search.Logins.Home == "" {
+		logins := *search.Logins
+		logins.Home = readLayerBase(filepath.Join(disk, runtime.DiskRoot)).home
+		search.Logins = &logins
+	}
+
 	uploadDir := record.Labels[codeLabel] // the files that the user uploaded, if any
 	if uploadDir == "" {
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
@@ -48,7 +55,7 @@ func (r *Runtime) FindSecretsOnDisk(
 	}
 
 	err = r.withDataDir(disk, uploadDir, func(dir string) error {
-		inData, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, dir, search)
+		inData, err := layerdiff.FindSecretsInData(ctx, r.cfg.Helper, dir, search)
 		for _, finding := range inData {
 			finding.File = "/" + runtime.DiskData + finding.File
 			found = append(found, finding)

@@ -143,6 +143,28 @@ func TestOlderBackupsStayWithThePreviousOwner(t *testing.T) {
 	})
 }
 
+// The backup from before --delete-logins has the logins, even though the notebook hasn't run since.
+func TestBackupWithLoginsStaysWithThePreviousOwner(t *testing.T) {
+	tier.Invariant(t)
+	Run(t, Config{Servers: 1, Workers: 1}, func(t *testing.T, r *Rack) {
+		root := r.Hosts[0]
+		newNotebook(root.User, "first").do("rm first --yes --wait") // creates the template
+		anna, bob := root.AddMember("anna"), root.AddMember("bob")
+		anna.do("up nb --template lab --gpus 1 --storage 16MiB")
+		n := adoptNotebook(anna, "nb")
+		n.stop()
+		settle()
+		n.backUp()
+		before := strings.Fields(anna.do("volume backups nb -o name"))
+
+		root.do("transfer anna/nb --to bob --delete-logins")
+		after := strings.Fields(bob.do("volume backups nb -o name"))
+		if len(after) != 1 || strings.Contains(strings.Join(before, " "), after[0]) {
+			t.Errorf("bob has the backups %q, want one that's newer than %q", after, before)
+		}
+	})
+}
+
 // Users from an identity provider are often named by their email address, whose @ doesn't select a backup.
 func TestAdminReadsFilesOfAUserWithAnEmailAddress(t *testing.T) {
 	Run(t, Config{Servers: 1, Workers: 1, Programs: scoring}, func(t *testing.T, r *Rack) {

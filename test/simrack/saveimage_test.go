@@ -39,11 +39,10 @@ func TestSavedImageReachesHostsAndColleagues(t *testing.T) {
 		anna.Berth("image", "publish", "env")
 		wantRefusal(t, bob, "env", "run", "-d", "early", "--image", "env", "--", "sleep", "1")
 		time.Sleep(time.Minute) // the file container of the save ends
-		anna.Berth("image", "rm", "env")
 		runOn(bob, worker, "of-bob", "anna.berth/env")
 		wantRefusal(t, bob, "only its owner", "image", "rm", "anna.berth/env")
 		wantImages("anna.berth/env:", 2)
-		anna.Berth("image", "rm", "anna.berth/env")
+		anna.Berth("image", "rm", "env") // the published copy goes with it
 		wantImages("env:latest", 0)
 		wantRefusal(t, bob, "can't pull image", "image", "save", "of-bob", "env")
 	})

@@ -101,7 +101,7 @@ func TestInstanceScreen(t *testing.T) {
 		browser.WaitFor(`!document.querySelector('select[aria-label="New owner"]')`))
 	d.Run("member", "set", "anna", "admin")
 	p.do("hand over", browser.Open(p.address("instances/nb")), browser.ClickText("Share"), enter(`select[aria-label="New owner"]`, `"bob"`),
-		browser.ClickText("Stop and transfer to bob"), browser.SeeText("bob's notebook hasn't been started"))
+		browser.Click(`input[name="delete-logins"]`), browser.ClickText("Stop and transfer to bob"), browser.SeeText("bob's notebook hasn't been started"))
 	q.do("the new owner", browser.Open(q.address("instances/nb")), browser.ClickText("Start"), browser.SeeText("Open notebook"))
 }
 

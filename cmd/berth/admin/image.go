@@ -65,8 +65,11 @@ func imageListCommand(a *cli.App) *cobra.Command {
 func imageRemoveCommand(a *cli.App) *cobra.Command {
 	var node, owner string
 	c := &cobra.Command{
-		Use:     "rm REFERENCE...",
-		Short:   "Remove images (running containers aren't affected)",
+		Use:   "rm REFERENCE...",
+		Short: "Remove images (running containers aren't affected)",
+		Long: `Remove images. Running containers aren't affected.
+
+Removing one of your images from all nodes also removes the copy that you published.`,
 		Example: `  berth image rm demo:latest --node gpu-1`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			return a.ForEach(c.Context(), args, "image %s removed", func(reference string) error {

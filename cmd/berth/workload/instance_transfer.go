@@ -24,9 +24,11 @@ The new owner gets the files, command, resources and image, including a saved or
 image. They don't get environment variables, secrets, SSH keys or logs. Template secrets
 are regenerated, and web apps and ports become private.
 
-All files are included, even the home directory. The transfer fails if the files or the
-image contain one of the previous owner's stored secrets. Removing a user deletes those
-secrets, so transfer their work first if you can.
+The transfer fails if the files or the image contain one of the previous owner's secrets.
+Removing a user deletes their stored secrets, so transfer their work first if you can.
+
+It also fails if the home directory has hidden files that may hold logins or history, such
+as ~/.ssh, and lists them. Add --delete-logins to transfer everything else.
 
 Older backups stay with the previous owner until they expire.`,
 		Example: `  berth stop anna/nb --wait && berth transfer anna/nb --to bob
@@ -56,7 +58,9 @@ Older backups stay with the previous owner until they expire.`,
 
 	c.Flags().StringVar(&r.To, "to", "", "workspace `member` to transfer to")
 	c.Flags().BoolVar(&r.AllowSecrets, "allow-secrets", false,
-		"don't check the files and image for the owner's secrets")
+		"don't check the files and image for the owner's secrets and logins")
+	c.Flags().BoolVar(&r.DeleteLogins, "delete-logins", false,
+		"delete the files that may hold the owner's logins or history")
 	return a.WithYesFlag(c)
 }
 
@@ -81,7 +85,12 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 		return err
 	}
 
-	const question = "Transfer %s to %s, including its image, all files and any credentials they contain?"
+	question := "Transfer %s to %s, including its image and all files?"
+	if r.DeleteLogins {
+		question = "Delete the logins and history in %s, and transfer its image and other files to %s?"
+	} else if r.AllowSecrets {
+		question = "Transfer %s to %s, including its image, all files and any credentials they contain?"
+	}
 	if err := a.ConfirmOnTerminal(question, ref, r.To); err != nil {
 		return err
 	}

@@ -14,42 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file identifies the files that are left out when a container is saved as an image: credentials, and files that
-// berth itself put in the container. Paths are as the container sees them.
-
-// homeCredentials lists the paths in a home directory where well-known tools keep credentials or command history.
-var homeCredentials = []string{
-	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh",
-	".pgpass", ".pypirc", ".npmrc",
-	".aws", ".azure", ".config/gcloud", ".boto", ".s3cfg", ".config/rclone", ".kube", ".docker/config.json",
-	".kaggle", ".config/kaggle", ".comet.config", ".databrickscfg", ".config/berth", ".local/share/jupyter/runtime",
-	".bash_history", ".zsh_history", ".ash_history", ".python_history", ".local/share/fish/fish_history",
-	".ipython/profile_default/history.sqlite",
-}
-
-// holdsCredentials reports whether a path is known to hold credentials or command history. home is the home
-// directory of the container's user.
-func holdsCredentials(name, home string) bool {
-	// The setup cache keeps copies of files at BuiltDir plus their original path, so judge a copy by its original path.
-	name = strings.TrimPrefix(name, setupcache.BuiltDir)
-	dir, base := path.Split(name)
-
-	huggingFaceToken := strings.HasSuffix(dir, "huggingface/") && (base == "token" || base == "stored_tokens")
-	sshHostKey := dir == "/etc/ssh/" && strings.HasPrefix(base, "ssh_host_")
-	if huggingFaceToken || sshHostKey {
-		return true
-	}
-
-	// The remaining paths only count inside a home directory.
-	return slices.ContainsFunc(homeCredentials, func(credential string) bool {
-		parent, matches := strings.CutSuffix(name, credential)
-		if !matches || !strings.HasSuffix(parent, "/") {
-			return false
-		}
-		parent = path.Clean(parent)
-		return parent == path.Clean(home) || parent == "/root" || path.Dir(parent) == "/home"
-	})
-}
+// This file identifies the files that berth itself put in a container, which are left out when the container is saved
+// as an image. Paths are as the container sees them.
 
 // berthDir is the directory in each container that holds berth's mounts, such as the GPU driver.
 const berthDir = "/.berth"

@@ -28,6 +28,10 @@ type Request struct {
 	Data     string // host path of the container's data directory, searched for packages; it doesn't have to exist
 	Home     string // home directory in the container
 	MaxBytes int64  // size limit for the layer
+
+	// IsSetup means that a setup script made the changes. Nobody has worked in such a container, and the script's author
+	// wants all that it made, so only the files that are known to hold credentials are left out.
+	IsSetup bool
 }
 
 // Report is the outcome of building a layer. Each list holds at most maxReported paths. If TooLarge or Error is set,
@@ -40,7 +44,7 @@ type Report struct {
 }
 
 const (
-	maxReported = 20
+	maxReported = 60
 	maxMemory   = 2 << 30 // the helper process's memory limit, in bytes
 	bufferSize  = 256 << 10
 	pipeSize    = 1 << 20 // with the default of 64 KiB, switching between the two processes costs more than copying

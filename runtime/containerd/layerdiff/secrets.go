@@ -9,7 +9,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,21 +19,32 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/secretscan"
+	"berth/runtime"
 )
 
 // searchRequest is the input to `berth-helper find-secrets`.
 type searchRequest struct {
 	Search secretscan.Search
 	Skip   []string // files and directories that aren't scanned
+	Prefix string   // the path of the scanned directory on its disk, or empty if it's the whole disk
 }
 
 // FindSecrets scans all files under dir, except the paths in skip, by running `berth-helper find-secrets`. helper is
 // the path of that binary. Paths in skip and in the findings treat dir as the root.
 func FindSecrets(
 	ctx context.Context, helper, dir string, search secretscan.Search, skip ...string,
-) (findings []secretscan.Finding, err error) {
+) ([]secretscan.Finding, error) {
+	return runSearch(ctx, helper, dir, searchRequest{Search: search, Skip: skip})
+}
+
+// FindSecretsInData is like FindSecrets for a mount of a disk's data directory alone.
+func FindSecretsInData(ctx context.Context, helper, dir string, search secretscan.Search) ([]secretscan.Finding, error) {
+	return runSearch(ctx, helper, dir, searchRequest{Search: search, Prefix: "/" + runtime.DiskData})
+}
+
+func runSearch(ctx context.Context, helper, dir string, search searchRequest) (findings []secretscan.Finding, err error) {
 	// The request goes to standard input, because every user on the host can read a process's arguments.
-	request, _ := json.Marshal(searchRequest{Search: search, Skip: skip}) // can't fail for this type
+	request, _ := json.Marshal(search) // can't fail for this type
 	var stdout, stderr bytes.Buffer
 	err = runHelper(ctx, helper, []string{"find-secrets", dir}, bytes.NewReader(request), &stdout, &stderr)
 	if err != nil {
@@ -64,6 +77,8 @@ func RunFindSecrets(dir string) error {
 	}
 
 	scanner := treeScanner{Scanner: secretscan.NewScanner(request.Search), seen: map[fileID]bool{}}
+	logins := request.Search.Logins
+	var personal []secretscan.Finding
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
 		skipped := slices.Contains(request.Skip, name)
 		if skipped && entry.IsDir() {
@@ -71,6 +86,24 @@ func RunFindSecrets(dir string) error {
 		}
 		if err != nil || skipped {
 			return err
+		}
+
+		if logins != nil {
+			seen := pathWhenWritten(request.Prefix+name, logins.DataDir)
+			if isPersonal(seen, logins.Home, name) && hasFile(name, hasContent) {
+				personal = append(personal, secretscan.Finding{File: name, IsPersonal: true})
+				if entry.IsDir() {
+					return fs.SkipDir
+				}
+				return nil
+			}
+			if entry.Type().IsRegular() && secretscan.IsSettingsFile(seen, logins.Home) {
+				scanner.ScanSettings(name, readHead(name, secretscan.MaxSettingsBytes))
+			}
+		}
+
+		if len(request.Search.Fingerprints) == 0 {
+			return nil
 		}
 		return scanner.scanEntry(name, entry)
 	})
@@ -81,7 +114,38 @@ func RunFindSecrets(dir string) error {
 		return err
 	}
 
-	return json.NewEncoder(os.Stdout).Encode(scanner.Findings())
+	// Everything that's deleted has to be named, so there can't be more of it than a message can list.
+	if len(personal) > maxPersonal {
+		return fmt.Errorf("more than %d hidden files and directories may hold logins", maxPersonal)
+	}
+	if logins != nil && logins.Delete {
+		for _, found := range personal {
+			if err := os.RemoveAll(found.File); err != nil {
+				return fmt.Errorf("delete logins: %w", err)
+			}
+		}
+	}
+
+	return json.NewEncoder(os.Stdout).Encode(append(scanner.Findings(), personal...))
+}
+
+// maxPersonal limits how many personal files and directories a search reports.
+const maxPersonal = 500
+
+// rootOnDisk matches the directories of a disk that hold changes to a root filesystem, current or archived.
+var rootOnDisk = regexp.MustCompile(
+	"^/((" + runtime.DiskRoot + "|" + runtime.DiskOldRoot + ")/" + runtime.LayerUpper + "|" + runtime.DiskPrevious + "/[^/]+)/")
+
+// pathWhenWritten returns the path at which a container wrote a file on its disk, or "" for one of berth's own files
+// or a result.
+func pathWhenWritten(name, dataDir string) string {
+	if inData, ok := strings.CutPrefix(name, "/"+runtime.DiskData+"/"); ok {
+		return path.Join(dataDir, inData)
+	}
+	if root := rootOnDisk.FindString(name); root != "" {
+		return "/" + name[len(root):]
+	}
+	return ""
 }
 
 // treeScanner scans the files in a directory tree for secrets.

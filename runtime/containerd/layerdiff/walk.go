@@ -30,6 +30,7 @@ const (
 // adds each file's parent directories.
 type walker struct {
 	home    string // home directory of the container's user
+	isSetup bool   // see Request.IsSetup
 	output  *layerOutput
 	changes *archive.ChangeWriter
 	report  Report
@@ -48,7 +49,7 @@ func (o *layerOutput) Write(p []byte) (int, error) {
 
 func newWalker(request Request, layer io.Writer) *walker {
 	output := &layerOutput{Writer: layer, left: request.MaxBytes}
-	return &walker{home: request.Home, output: output, changes: archive.NewChangeWriter(output, "/")}
+	return &walker{home: request.Home, isSetup: request.IsSetup, output: output, changes: archive.NewChangeWriter(output, "/")}
 }
 
 // writeLayer visits every file under the root, and then finishes the tar stream.
@@ -87,7 +88,7 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 	case isWhiteout(info):
 		return w.changes.HandleChange(continuity.ChangeKindDelete, name, nil, nil)
 
-	case holdsCredentials(name, w.home):
+	case holdsCredentials(name, w.home) || (!w.isSetup && isPersonal(name, w.home, name)):
 		// Others may use the image, so keep credentials out of it, and tell the user.
 		if len(w.report.Logins) < maxReported {
 			w.report.Logins = append(w.report.Logins, name)

@@ -203,7 +203,7 @@ const hasEnded = (instance: Instance | undefined) => !instance?.latest_run || !!
  * Stops the instance, waits for its run to end, and transfers it. If the wait times out, the transfer is attempted
  * anyway, so that the user sees the server's reason for rejecting it.
  */
-async function stopAndTransfer(instance: Instance, to: string) {
+async function stopAndTransfer(instance: Instance, to: string, deleteLogins: boolean) {
   const params = { path: { id: instance.id } };
   if (!hasEnded(instance)) await bodyOf(api.POST("/berth/v1/instances/{id}/stop", { params }));
 
@@ -214,7 +214,8 @@ async function stopAndTransfer(instance: Instance, to: string) {
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 
-  const transferred = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body: { to } }));
+  const body = { to, delete_logins: deleteLogins };
+  const transferred = await bodyOf(api.POST("/berth/v1/instances/{id}/transfer", { params, body }));
   toast(`Transferred ${instance.name} to ${to}`);
 
   // Follow the instance to its new URL, unless the user has gone to another screen in the meantime.
@@ -226,6 +227,7 @@ async function stopAndTransfer(instance: Instance, to: string) {
 
 function TransferOwnership({ instance, users }: { instance: Instance; users: string[] }) {
   const to = useSignal("");
+  const deleteLogins = useSignal(false);
   const isActive = !hasEnded(instance);
 
   return (
@@ -234,14 +236,23 @@ function TransferOwnership({ instance, users }: { instance: Instance; users: str
         <div class="buttons">
           <UserChoice label="New owner" users={users} chosen={to} />
           {to.value && (
-            <Action kind="danger" run={() => stopAndTransfer(instance, to.value)}>
+            <Action kind="danger" run={() => stopAndTransfer(instance, to.value, deleteLogins.value)}>
               {isActive ? "Stop and transfer" : "Transfer"} to {to.value}
             </Action>
           )}
         </div>
+        <label>
+          <input
+            type="checkbox"
+            name="delete-logins"
+            checked={deleteLogins.value}
+            onChange={(event) => (deleteLogins.value = event.currentTarget.checked)}
+          />{" "}
+          Delete logins and history, such as ~/.ssh (<code>--delete-logins</code>)
+        </label>
         <p class="soft">
-          This stops {instance.name} and transfers it with its image and all its files, including any saved
-          credentials.{" "}
+          This stops {instance.name} and transfers it with its image and files. Unless you delete them, hidden files
+          that may hold logins block the transfer, and are listed.{" "}
           {to.value || "The new owner"} pays for future runs. Secrets, logs, older backups, and past costs stay
           with{" "}
           {isMe(instance.owner) ? "you" : instance.owner}.
