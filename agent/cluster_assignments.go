@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"berth/agent/filecontainer"
 	"berth/gpu"
@@ -20,6 +21,9 @@ type clusterView struct {
 	at          gpu.Epoch // the view's position in the Raft log
 	clusterID   string
 	assignments map[string]*model.Assignment // keyed by run ID
+
+	// bootedAt is when the node booted, on a server's clock. It's zero until a view arrives.
+	bootedAt time.Time
 
 	// These fields tell the garbage collector what to delete and what to keep.
 	volumesToDelete []string
@@ -122,6 +126,9 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.view.clusterID = view.Cluster
 	a.view.at = view.At
 	a.view.received = true
+	if !view.SentAt.IsZero() {
+		a.view.bootedAt = view.SentAt.Add(-a.cfg.Boottime())
+	}
 	a.view.orphansToKill = view.KillOrphans
 	a.view.neededUploads = view.Uploads
 	a.view.acceptCommand = view.AcceptCommand

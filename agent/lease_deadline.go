@@ -101,13 +101,16 @@ func (in *input) lifetimeDeadline() checkpoint.Deadline {
 		return checkpoint.Deadline{}
 	}
 
-	// Convert each time to the boot clock only once, so that the deadline stays put when the wall clock is adjusted.
+	// Convert each time to the boot clock only once, because bootedAt varies with the delay of each view.
 	stored := &in.progress.lifecycle
 	if stored.Expiry.Kill != 0 && stored.DeleteAt.Equal(deleteAt) {
 		return stored.Expiry
 	}
+	if in.bootedAt.IsZero() {
+		return checkpoint.Deadline{}
+	}
 
-	term := in.nowMS() + max(0, deleteAt.Sub(in.wallNow)).Milliseconds() + lifetimeSlack.Milliseconds()
+	term := max(in.nowMS(), deleteAt.Sub(in.bootedAt).Milliseconds()) + lifetimeSlack.Milliseconds()
 	grace := time.Duration(in.assignment.Spec.StopGrace) * time.Second
 	return checkpoint.Deadline{Term: term, Kill: term + grace.Milliseconds()}
 }

@@ -2,23 +2,23 @@ package agent
 
 import (
 	"testing"
+	"time"
 
 	"berth/agent/checkpoint"
-	"berth/runtime"
+	"berth/model"
 )
 
-// Neither a reused pid nor the times of an earlier boot make a lifetime longer.
-func TestLifetimeOfAnotherProcess(t *testing.T) {
-	r := newIdleRunner(t, nil)
-	for startTicks, want := range map[uint64]int64{5: 900, 4: 10} {
-		r.process = processInfo{startedMS: 100, livedMS: 10, pid: 7, startTicks: startTicks}
-		if got := r.agent.lifetimeAt(r, 1000); got != want {
-			t.Errorf("a process that started at tick %d has lived %d ms, want %d", startTicks, got, want)
-		}
+// A worker may have booted with any date, so only the server's clock says when a lifetime ends.
+func TestLifetimeFollowsTheServersClock(t *testing.T) {
+	bootedAt := time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
+	in := input{now: time.Minute, assignment: &model.Assignment{DeleteAt: bootedAt.Add(time.Hour)}}
+	if got := in.lifetimeDeadline(); got != (checkpoint.Deadline{}) {
+		t.Errorf("deadline without word from a server: %+v, want none", got)
 	}
-	r.process, r.container = processInfo{}, containerIn(runtime.StateRunning)
-	r.progress.lifecycle = checkpoint.Lifecycle{BootID: "boot-0", StartedMS: 100, LivedMS: 10, Lease: checkpoint.Deadline{Kill: 2000}}
-	if r.publishProcess(); r.process != (processInfo{livedMS: 10}) {
-		t.Errorf("after a reboot: %+v", r.process)
+
+	in.bootedAt = bootedAt
+	want := (time.Hour + lifetimeSlack).Milliseconds()
+	if got := in.lifetimeDeadline(); got.Term != want {
+		t.Errorf("deadline: %+v, want SIGTERM at %d", got, want)
 	}
 }

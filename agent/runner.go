@@ -208,7 +208,7 @@ func (r *runner) input() input {
 		openRequests:   a.OpenRequests(r.run),
 		progress:       r.progress,
 		now:            a.cfg.Boottime(),
-		wallNow:        time.Now(),
+		bootedAt:       a.view.bootedAt,
 	}
 }
 

@@ -32,7 +32,7 @@ type input struct {
 	openRequests   int                // how many requests the run is serving
 	progress       progress
 	now            time.Duration // the time on the boot clock, which is never 0
-	wallNow        time.Time     // the same moment on the wall clock
+	bootedAt       time.Time     // when the boot clock read 0, on a server's clock; zero if that's not known
 }
 
 // verb is the kind of an action.

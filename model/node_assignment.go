@@ -98,6 +98,8 @@ type AssignmentView struct {
 	Snapshot bool         `json:"snapshot"`
 	Upsert   []Assignment `json:"upsert"`
 	Removed  []string     `json:"removed,omitempty"` // run IDs
+	// SentAt is the time on the server's clock. A worker's own clock may show any date.
+	SentAt time.Time `json:"sent_at,omitzero"`
 	NodeInstructions
 }
 

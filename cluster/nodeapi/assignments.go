@@ -9,6 +9,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"time"
 
 	"berth/gpu"
 	"berth/internal/words"
@@ -45,6 +46,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 				s.sent = out
 				s.sent.Upsert = nil // assignments hold secrets, so don't keep them around
 				s.sent.Removed = nil
+				out.SentAt = time.Now()
 				return out, nil
 			}
 		}
