@@ -36,7 +36,10 @@ func (d *daemon) importBuilt(o ociarchive.Options) {
 // runCached runs a script in ~/.cache, and returns its output on one line.
 func (d *daemon) runCached(image, script string, flags ...string) string {
 	d.T.Helper()
-	run := []string{"run", "--image", image, "--cache=c", "--cpus=0.3", "--memory=256MiB", "--storage=64MiB"}
+	run := []string{"run", "--image", image, "--cpus=0.3", "--memory=256MiB", "--storage=64MiB"}
+	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--cache") }) {
+		run = append(run, "--cache=c")
+	}
 	return strings.Join(strings.Fields(d.Run(slices.Concat(run, flags, []string{"--", "sh", "-ec", "mkdir -p ~/.cache; cd ~/.cache; " + script})...)), " ")
 }
 

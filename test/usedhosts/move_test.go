@@ -17,7 +17,8 @@ var moves = []struct{ name, script string }{
 	{"mv", stopBerthd + "mv /var/lib/berth /mnt/big/ || true\n" + useBigDisk}, // mv can't remove mount points
 	{"rename", stopBerthd + "mv /var/lib/berth /var/lib/moved\n" + set("data_dir", `"/var/lib/moved"`)},
 	{"cp", stopBerthd + "cp -a /var/lib/berth /mnt/big/\n" + useBigDisk},
-	{"rsync while berthd runs", "rsync -a /var/lib/berth /mnt/big/\n" + useBigDisk},
+	// rsync exits with 24 if a file is deleted before it's copied, as the last container's snapshot may be.
+	{"rsync while berthd runs", "rsync -a /var/lib/berth /mnt/big/ || [ $? = 24 ]\n" + useBigDisk},
 	{"symlink", stopBerthd + `cp -a /var/lib/berth /mnt/big/ && mv /var/lib/berth /var/lib/old
 		ln -s /mnt/big/berth /var/lib/berth`},
 	{"bind mount", stopBerthd + "cp -a /var/lib/berth /mnt/big/ && mount --bind /mnt/big/berth /var/lib/berth"},
