@@ -10,6 +10,12 @@ import (
 	"berth/runtime/containerd/layerdiff"
 )
 
+// diskLayout tells berth-helper, which doesn't import package runtime, how a disk is laid out.
+var diskLayout = layerdiff.DiskLayout{
+	Data:  "/" + runtime.DiskData,
+	Roots: "/(" + runtime.DiskRoot + "|" + runtime.DiskOldRoot + ")/" + runtime.LayerUpper + "|/" + runtime.DiskPrevious + "/[^/]+",
+}
+
 // FindSecretsInImage implements runtime.Saver. It searches a local image for secrets.
 func (r *Runtime) FindSecretsInImage(
 	ctx context.Context, reference, digest string, search secretscan.Search,
@@ -43,19 +49,19 @@ func (r *Runtime) FindSecretsOnDisk(
 
 	uploadDir := record.Labels[codeLabel] // the files that the user uploaded, if any
 	if uploadDir == "" {
-		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
+		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, diskLayout, search)
 	}
 
 	// The container sees its data directory as an overlay on top of the uploaded files, and so would the volume's next
 	// owner. Uploaded files therefore count, unless they've been deleted or replaced. First search everything except
 	// the raw data directory and the upload's archive, and then search the merged files.
-	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
+	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, diskLayout, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
 	if err != nil {
 		return nil, err
 	}
 
 	err = r.withDataDir(disk, uploadDir, func(dir string) error {
-		inData, err := layerdiff.FindSecretsInData(ctx, r.cfg.Helper, dir, search)
+		inData, err := layerdiff.FindSecretsInData(ctx, r.cfg.Helper, dir, diskLayout, search)
 		for _, finding := range inData {
 			finding.File = "/" + runtime.DiskData + finding.File
 			found = append(found, finding)

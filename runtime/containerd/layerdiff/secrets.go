@@ -19,27 +19,36 @@ import (
 	"golang.org/x/sys/unix"
 
 	"berth/internal/secretscan"
-	"berth/runtime"
 )
+
+// DiskLayout says where a container's files are on its disk.
+type DiskLayout struct {
+	Data string // the data directory, such as /data
+	// Roots is a regular expression for the directories that hold changes to a root filesystem, current or archived.
+	Roots string
+}
 
 // searchRequest is the input to `berth-helper find-secrets`.
 type searchRequest struct {
 	Search secretscan.Search
+	Layout DiskLayout
 	Skip   []string // files and directories that aren't scanned
 	Prefix string   // the path of the scanned directory on its disk, or empty if it's the whole disk
 }
 
-// FindSecrets scans all files under dir, except the paths in skip, by running `berth-helper find-secrets`. helper is
-// the path of that binary. Paths in skip and in the findings treat dir as the root.
+// FindSecrets scans all files of the disk at dir, except the paths in skip, by running `berth-helper find-secrets`.
+// helper is the path of that binary. Paths in skip and in the findings treat dir as the root.
 func FindSecrets(
-	ctx context.Context, helper, dir string, search secretscan.Search, skip ...string,
+	ctx context.Context, helper, dir string, layout DiskLayout, search secretscan.Search, skip ...string,
 ) ([]secretscan.Finding, error) {
-	return runSearch(ctx, helper, dir, searchRequest{Search: search, Skip: skip})
+	return runSearch(ctx, helper, dir, searchRequest{Search: search, Layout: layout, Skip: skip})
 }
 
 // FindSecretsInData is like FindSecrets for a mount of a disk's data directory alone.
-func FindSecretsInData(ctx context.Context, helper, dir string, search secretscan.Search) ([]secretscan.Finding, error) {
-	return runSearch(ctx, helper, dir, searchRequest{Search: search, Prefix: "/" + runtime.DiskData})
+func FindSecretsInData(
+	ctx context.Context, helper, dir string, layout DiskLayout, search secretscan.Search,
+) ([]secretscan.Finding, error) {
+	return runSearch(ctx, helper, dir, searchRequest{Search: search, Layout: layout, Prefix: layout.Data})
 }
 
 func runSearch(ctx context.Context, helper, dir string, search searchRequest) (findings []secretscan.Finding, err error) {
@@ -68,6 +77,11 @@ func RunFindSecrets(dir string) error {
 		return err
 	}
 
+	roots, err := regexp.Compile("^(" + request.Layout.Roots + ")/")
+	if err != nil {
+		return fmt.Errorf("read the disk's layout: %w", err)
+	}
+
 	tree, err := openTree(dir)
 	if err != nil {
 		return err
@@ -89,7 +103,7 @@ func RunFindSecrets(dir string) error {
 		}
 
 		if logins != nil {
-			seen := pathWhenWritten(request.Prefix+name, logins.DataDir)
+			seen := request.pathWhenWritten(name, roots)
 			if isPersonal(seen, logins.Home, name) && hasFile(name, hasContent) {
 				personal = append(personal, secretscan.Finding{File: name, IsPersonal: true})
 				if entry.IsDir() {
@@ -132,17 +146,14 @@ func RunFindSecrets(dir string) error {
 // maxPersonal limits how many personal files and directories a search reports.
 const maxPersonal = 500
 
-// rootOnDisk matches the directories of a disk that hold changes to a root filesystem, current or archived.
-var rootOnDisk = regexp.MustCompile(
-	"^/((" + runtime.DiskRoot + "|" + runtime.DiskOldRoot + ")/" + runtime.LayerUpper + "|" + runtime.DiskPrevious + "/[^/]+)/")
-
 // pathWhenWritten returns the path at which a container wrote a file on its disk, or "" for one of berth's own files
-// or a result.
-func pathWhenWritten(name, dataDir string) string {
-	if inData, ok := strings.CutPrefix(name, "/"+runtime.DiskData+"/"); ok {
-		return path.Join(dataDir, inData)
+// or a result. roots matches the start of the paths in r.Layout.Roots.
+func (r *searchRequest) pathWhenWritten(name string, roots *regexp.Regexp) string {
+	name = r.Prefix + name
+	if inData, ok := strings.CutPrefix(name, r.Layout.Data+"/"); ok {
+		return path.Join(r.Search.Logins.DataDir, inData)
 	}
-	if root := rootOnDisk.FindString(name); root != "" {
+	if root := roots.FindString(name); root != "" {
 		return "/" + name[len(root):]
 	}
 	return ""
