@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"runtime"
 
 	"berth/internal/platform"
 )
@@ -27,10 +29,19 @@ func replaceWithBackup(root *os.Root, name string, create func() error) (backup 
 	createErr := create()
 	if hasSameContent(root, name, backup) {
 		// The old content is still in place, whether or not create succeeded, so the backup is redundant.
-		removeErr := root.Remove(backup)
+		removeErr := removeBackup(root, backup)
 		return "", cmp.Or(createErr, removeErr)
 	}
 	return backup, createErr
+}
+
+// removeBackup deletes a backup that backUpFile has just made.
+func removeBackup(root *os.Root, backup string) error {
+	if runtime.GOOS == "windows" {
+		// Wine lacks the system call that root.Remove uses. Making the backup has shown that its path stays in root.
+		return os.Remove(filepath.Join(root.Name(), backup))
+	}
+	return root.Remove(backup)
 }
 
 // backUpFile backs up a regular file or symlink as NAME.~N~, like "cp --backup=numbered". It returns the backup's name.

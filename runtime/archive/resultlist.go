@@ -107,7 +107,7 @@ func (l *ResultList) add(name string, create func() error) error {
 	// version, and TensorBoard would read a backup as one more log.
 	isEarlierResult := listed == current || listed == replacedMark+current
 	if backup != "" && err == nil && isEarlierResult && startsWith(l.root, name, backup) {
-		err = l.root.Remove(backup)
+		err = removeBackup(l.root, backup)
 		backup = ""
 	}
 
