@@ -48,11 +48,15 @@ func TestLists(t *testing.T) {
 	d.Run("run", "-d", "second", "--after", "first", "--image", daemon.ImageName, "--", "true")
 	p.do("jobs that wait for others", browser.Open(p.address("jobs")), browser.SeeText("waiting for other to finish"),
 		browser.ClickText("second"), browser.SeeText("(must succeed, waiting)"))
-	p.do("deleting names the jobs that need the results", browser.Open(p.address("jobs")),
-		browser.Click(`button[aria-label="More actions for first"]`), browser.ClickText("Delete"),
-		browser.SeeText("second needs the results of first"), browser.Open(p.address("jobs/second")))
 	d.Run("stop", "first")
 	p.do("a job that never starts", browser.SeeText("second depends on first, which was canceled"), browser.SeeText("(must succeed, failed)"))
+
+	d.Run("run", "prep", "--image", daemon.ImageName, "--", "sh", "-c", "echo data >$BERTH_RESULTS/data")
+	d.Run("run", "-d", "train", "--after", "prep,other:any", "--image", daemon.ImageName, "--", "true")
+	p.do("deleting names the jobs that need the results", browser.Open(p.address("jobs")),
+		browser.Click(`button[aria-label="More actions for prep"]`), browser.ClickText("Delete"),
+		browser.SeeText("train needs the results of prep"))
+	d.Run("rm", "train", "prep", "--yes", "--wait")
 
 	sweep := daemon.NewInstance("sweep", "demo", 8) // waits for the GPU of "other"
 	sweep.Kind, sweep.JobArray = model.KindJob, &model.ArraySpec{Indexes: "0-9", Sweep: []model.SweepParameter{{Name: "lr", Values: []string{"0.1", "0.01"}}}}
