@@ -10,7 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 
 	"berth/internal/platform"
 )
@@ -37,7 +37,7 @@ func replaceWithBackup(root *os.Root, name string, create func() error) (backup 
 
 // removeBackup deletes a backup that backUpFile has just made.
 func removeBackup(root *os.Root, backup string) error {
-	if runtime.GOOS == "windows" {
+	if goruntime.GOOS == "windows" {
 		// Wine lacks the system call that root.Remove uses. Making the backup has shown that its path stays in root.
 		return os.Remove(filepath.Join(root.Name(), backup))
 	}
