@@ -36,8 +36,15 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	}
 
 	earlier := &job.Spec
-	withdrawn := v.WithdrawnImage(earlier.ImageDigest) != nil
-	if withdrawn || isAvailable(v, scopesOf(job.Workspace, v.Caller.User), earlier) {
+	if v.WithdrawnImage(earlier.ImageDigest) != nil {
+		return earlier.ImageDigest, nil
+	}
+
+	scopes := scopesOf(job.Workspace, v.Caller.User)
+	if isAvailable(v, scopes, earlier) {
+		if err := checkPullable(ctx, v, scopes, job); err != nil {
+			return "", err
+		}
 		return earlier.ImageDigest, nil
 	}
 
@@ -52,9 +59,8 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 		Advise("To use the current version: `berth run --like %s --image %s`", job.Name, model.ShellWord(earlier.Image))
 }
 
-// CheckKept returns an error if a finished job can't start again because its saved or imported image was replaced and
-// then deleted.
-func CheckKept(v *api.View, inst *model.Instance) error {
+// CheckKept returns an error if a finished job can't start again because its image is gone.
+func CheckKept(ctx context.Context, v *api.View, inst *model.Instance) error {
 	if err := checkSetupKept(v, inst); err != nil {
 		return err
 	}
@@ -64,7 +70,8 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 
 	scopes := scopesOf(inst.Workspace, inst.Owner)
 	if !isLocalName(v, scopes, inst.Spec.Image) {
-		return nil // no image in the cluster has the name now, so nothing has replaced the job's version
+		// No image in the cluster has the name now, so nothing has replaced the job's version.
+		return checkPullable(ctx, v, scopes, inst)
 	}
 	if isAvailable(v, scopes, &inst.Spec) {
 		return nil
@@ -77,6 +84,38 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 		"can't start %s: the version of image %s that it uses was replaced and no longer exists",
 		inst.Name, inst.Spec.Image).
 		Advise("To use the current version: `%s`", inst.UpdateCommand())
+}
+
+// checkPullable returns an error if neither the cluster nor a registry has a job's image. A job doesn't record where its
+// image came from, so only the registry can tell one that was removed from the cluster from one that can be pulled again.
+func checkPullable(ctx context.Context, v *api.View, scopes []oci.Scope, job *model.Instance) error {
+	image, digest := job.Spec.Image, job.Spec.ImageDigest
+	inCluster := hasImage(v, scopes, digest) || v.IsImportedImage(digest, scopes[0].Workspace, scopes[0].Owner)
+	if digest == "" || inCluster || v.WithdrawnImage(digest) != nil {
+		return nil
+	}
+
+	reference, err := oci.ParseReference(image)
+	if err != nil {
+		return newImageError("%v", err)
+	}
+	pinned, err := reference.WithDigest(digest)
+	if err != nil {
+		return newImageError("%v", err)
+	}
+	source, err := Source(v, pinned.String())
+	if err != nil {
+		return err
+	}
+
+	if _, err := resolveDigest(ctx, v, source); err != nil {
+		return model.Errorf(model.CodeConflict,
+			"can't run %s again: no node has its version of image %s, and it can't be pulled: %s",
+			job.Name, image, api.ProblemOf(err).Detail).
+			Advise("If you removed the image, choose another: `berth run --like %s --image IMAGE`", job.Name).
+			Advise("To use the registry's current version: `%s`", job.UpdateCommand())
+	}
+	return nil
 }
 
 // isLocalName reports whether an image name resolves without a registry. That's true for an image that was saved,

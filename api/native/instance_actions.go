@@ -54,8 +54,8 @@ func registerInstanceActions(r *api.Router) {
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
 // StartCommand builds the command that starts an instance with the image version that it already has.
-func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-	if err := images.CheckKept(v, inst); err != nil {
+func StartCommand(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
+	if err := images.CheckKept(ctx, v, inst); err != nil {
 		return nil, err
 	}
 	return &state.StartInstance{ID: inst.ID}, nil
@@ -65,7 +65,7 @@ func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.C
 // image can still be used, and returns an empty string to keep that image.
 func (o PullOption) chooseDigest(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
 	if !o.Pull {
-		return "", images.CheckKept(v, inst)
+		return "", images.CheckKept(ctx, v, inst)
 	}
 	return images.Update(ctx, v, inst)
 }

@@ -137,8 +137,13 @@ func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
 	if err := api.RefuseChanges(ctx, shown, postpone, "expires_at", "kept_until"); err != nil {
 		return err
 	}
-	if sent.ModifyIndex == 0 { // ends_at also moves while the instance stays the same
+
+	// These can differ while the instance stays the same, so they're only checked if the client isn't sending it back.
+	if sent.ModifyIndex == 0 {
 		if err := api.RefuseChanges(ctx, shown, "set max_duration or idle_timeout", "ends_at"); err != nil {
+			return err
+		}
+		if err := api.RefuseChanges(ctx, shown, "create a new instance", "pinned_image", "start_dir"); err != nil {
 			return err
 		}
 	}

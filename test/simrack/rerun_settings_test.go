@@ -111,3 +111,20 @@ func TestGetShowsChangesSinceTheLastRun(t *testing.T) {
 		anna.Await(`At next start:\s+env \(changed\)\s`, "get", "grid_0")
 	})
 }
+
+// No registry has an image that was saved and then removed, so a job that used it would wait for it in vain.
+func TestJobWithARemovedImageIsRefused(t *testing.T) {
+	Run(t, Config{Servers: 1}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		saveImage(anna, "env")
+		submit(anna, "job", "--image=env", "--", "sleep", "1")
+		anna.do("wait job")
+		saveImage(anna, "env")
+		anna.do("image rm env")
+		settle()
+
+		wantRefusal(t, anna, "no node has", "start", "job", "--yes")
+		wantRefusal(t, anna, "no node has", "run", "-d", "--like", "job")
+		anna.Await("Status: SUCCEEDED", "get", "job")
+	})
+}
