@@ -74,6 +74,8 @@ type Assignment struct {
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting until the other ranks are ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
+	// IsRerun is set if the job's previous run succeeded, so that this one isn't continuing unfinished work.
+	IsRerun bool `json:"is_rerun,omitempty"`
 	// IsNeverRetried is set if a failure is final even when a GPU caused it. The node can then report the failure
 	// without waiting for a health check.
 	IsNeverRetried bool `json:"is_never_retried,omitempty"`

@@ -89,6 +89,7 @@ func (s *Store) Begin(ctx context.Context, job *model.Assignment, volume, code s
 			return err
 		}
 		next.History = earlier.history.Next(earlier.files, time.Now())
+		next.IsRerun = next.IsRerun || job.IsRerun
 		release()
 	} else {
 		next.Start = time.Now()

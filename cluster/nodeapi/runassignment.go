@@ -56,6 +56,10 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.Spec.Probe = nil
 	}
 
+	if previous := view.Run(run.Replaces); previous != nil {
+		a.IsRerun = previous.Phase == model.PhaseSucceeded
+	}
+
 	a.IsIdle = run.IsIdle()
 	a.ResourcePressure = run.ResourcePressure()
 	a.Warnings = slices.Clone(run.Warnings)

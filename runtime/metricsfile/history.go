@@ -23,6 +23,10 @@ type History struct {
 	Logged     []track `json:"logged,omitempty"`     // from the framework's logs
 	Reported   []track `json:"reported,omitempty"`   // from the metrics files
 	Checkpoint int     `json:"checkpoint,omitempty"` // the step of the Trainer's latest checkpoint
+
+	// IsRerun is set if the metrics are those of a job that had succeeded. The attempt may have other settings or
+	// inputs, so the metrics that it doesn't log aren't carried over (see withoutStale).
+	IsRerun bool `json:"is_rerun,omitempty"`
 }
 
 // fileEnd describes how a file ended when the attempt started.
@@ -74,7 +78,7 @@ func (h *History) Changed(files []File) []File {
 func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Restart) {
 	current := &attempt{history: h, finished: finished}
 	current.read(h.Changed(files))
-	logged, reported, restart := h.joinWith(current)
+	logged, reported, restart := h.joinWith(current, files)
 
 	current.addProblem(describeRuns(logged))
 
@@ -96,13 +100,32 @@ func (h *History) Summarize(files []File, finished bool) (jobmetrics.Summary, Re
 }
 
 // joinWith returns the history's tracks continued by those of the current attempt, and whether training resumed.
-func (h *History) joinWith(current *attempt) (logged, reported []track, restart Restart) {
+// files are all of the job's files.
+func (h *History) joinWith(current *attempt, files []File) (logged, reported []track, restart Restart) {
+	logged, reported = h.Logged, h.Reported
+	if h.IsRerun {
+		metricsFiles := len(ofFormat(files, formatJSON))
+		logged = withoutStale(logged, current.logged, len(files)-metricsFiles)
+		reported = withoutStale(reported, current.reported, metricsFiles)
+	}
+
 	hasCheckpoint := current.firstCheckpoint > 0
 	j := &joiner{repeatsCheckpoint: hasCheckpoint && current.firstCheckpoint <= h.Checkpoint}
-	logged = j.join(h.Logged, current.logged)
+	logged = j.join(logged, current.logged)
 	markSuperseded(logged)
-	reported = j.join(h.Reported, current.reported)
+	reported = j.join(reported, current.reported)
 	return logged, reported, j.restart()
+}
+
+// withoutStale returns the earlier tracks that still apply to a rerun: those that it has logged too. If it has logged
+// nothing and some files are left, they all do, because the program may have found its work done.
+func withoutStale(earlier, current []track, fileCount int) []track {
+	if len(current) == 0 && fileCount > 0 {
+		return earlier
+	}
+
+	logged := sourcesByName(current)
+	return slices.DeleteFunc(slices.Clone(earlier), func(t track) bool { return len(logged[t.Name]) == 0 })
 }
 
 // Next returns the history for the job's next attempt, which starts now. files are as for Summarize. Pass them to
@@ -110,9 +133,10 @@ func (h *History) joinWith(current *attempt) (logged, reported []track, restart 
 func (h *History) Next(files []File, now time.Time) History {
 	current := &attempt{history: h, finished: true}
 	current.read(h.Changed(files))
-	logged, reported, _ := h.joinWith(current)
+	logged, reported, _ := h.joinWith(current, files)
 
 	next := History{Start: now, Checkpoint: cmp.Or(current.lastCheckpoint, h.Checkpoint)}
+	next.IsRerun = h.IsRerun && len(current.logged)+len(current.reported) == 0 // interrupted before it logged anything
 	next.Logged, _ = withinLimits(logged)
 	next.Reported, _ = withinLimits(reported)
 	return next

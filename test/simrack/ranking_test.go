@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -56,5 +58,49 @@ func TestSweepIsNotRankedByAValueBeforeNull(t *testing.T) {
 		// The first task diverged. The last one measures at every other step.
 		anna.do("run grid --sweep v=0.2/null,0.9/0.4,null/0.5/null/0.3/null --image " + Image + " -- losses {v}")
 		anna.want("job metrics grid --sort val_loss", `grid_2[^\n]* 0.3\ngrid_1[^\n]* 0.4\ngrid_0[^\n]* NaN`)
+	})
+}
+
+// reportsMetrics has the program "report", which writes $METRICS to its metrics file. It deletes the file for "none",
+// and leaves it alone for "same".
+var reportsMetrics = map[string]Program{"report": func(_ context.Context, spec runtime.Spec) int {
+	dir := HostPath(spec, runtime.ResultsPath)
+	var err error
+	for _, variable := range spec.Env {
+		metrics, found := strings.CutPrefix(variable, "METRICS=")
+		switch {
+		case !found || metrics == "same":
+		case metrics == "none":
+			err = os.Remove(filepath.Join(dir, "metrics.json"))
+		default:
+			err = writeResult(dir, "metrics.json="+metrics)
+		}
+	}
+	if err != nil {
+		return 1
+	}
+	return 0
+}}
+
+// A job that had finished and runs again must not mix its metrics with the earlier ones.
+func TestRerunHasOnlyItsOwnMetrics(t *testing.T) {
+	tier.Gate(t)
+	Run(t, Config{Servers: 1, Programs: reportsMetrics}, func(t *testing.T, r *Rack) {
+		anna := r.Hosts[0].AddMember("anna")
+		submit(anna, "job", "-e", `METRICS={"val_loss":0.125,"test_acc":0.95}`, "--", "report")
+		anna.do("wait job")
+
+		for _, rerun := range []struct{ metrics, want, stale string }{
+			{"same", "0.95", "NaN"},
+			{`{"val_loss":0.875}`, "0.875", "0.95"},
+			{"none", "", "0.875"},
+		} {
+			anna.Berth("start", "job", "--yes", "-e", "METRICS="+rerun.metrics)
+			anna.do("wait job")
+			text, _ := anna.TryBerth(t.Context(), "job", "metrics", "job") // it may fail if there are none
+			if !strings.Contains(text, rerun.want) || strings.Contains(text, rerun.stale) {
+				t.Errorf("metrics after a rerun with %s:\n%s\nwant %q and not %q", rerun.metrics, text, rerun.want, rerun.stale)
+			}
+		}
 	})
 }
