@@ -161,6 +161,15 @@ func createCommand(
 		return nil, err
 	}
 
+	// A volume takes on its instance's storage policy, and using it must not undo the decision to keep it.
+	policies := choosePolicies(w, tmpl, req)
+	if attached := v.Volume(volume); attached != nil && req.StoragePolicy == "" && isKept(v, attached) {
+		policies.StoragePolicy = "retain"
+		if overrides != nil {
+			overrides.Policies.StoragePolicy = policies.StoragePolicy
+		}
+	}
+
 	skipRegistry := req.DryRun && req.SkipsRegistry
 	if !skipRegistry {
 		spec.ImageDigest, err = chooseImage(ctx, v, w, spec.Image, volume, req.Pull)
@@ -184,7 +193,7 @@ func createCommand(
 		Resources:          chooseResources(v, tmpl, req),
 		Kind:               tmpl.Kind,
 		Spec:               spec,
-		Policies:           choosePolicies(w, tmpl, req),
+		Policies:           policies,
 		SharesCollected:    req.ResultsAccess == model.ResultsMembers,
 		HasDefaultFailover: tmpl.UsesGangFailover(req),
 		Volume:             volume,
@@ -199,6 +208,11 @@ func createCommand(
 		After:              req.After,
 		Overrides:          overrides,
 	}, nil
+}
+
+// isKept reports whether a detached volume is exempt from the default storage policy.
+func isKept(v *api.View, volume *model.Volume) bool {
+	return volume.Detached && (volume.Policy == "retain" || volume.KeptUntil.After(v.Now()))
 }
 
 // chooseOverrides returns the settings that the user chose explicitly, which are kept if the instance is recreated.

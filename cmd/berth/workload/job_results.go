@@ -195,8 +195,13 @@ func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (insta
 	if err == nil {
 		return inst.ID, inst.Volume, nil
 	}
-	if volume, volumeErr := cl.Volumes.Get(ctx, job); volumeErr == nil {
+
+	volume, volumeErr := cl.Volumes.Get(ctx, job)
+	if volumeErr == nil {
 		return volume.Instance, volume.ID, nil
+	}
+	if model.CodeOf(err) == model.CodeNotFound && model.CodeOf(volumeErr) == model.CodeConflict {
+		return "", "", volumeErr // several deleted jobs had the name, and the error lists their volumes
 	}
 	return "", "", err
 }
@@ -300,7 +305,7 @@ func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, vo
 	// If the volume is deleted along with its job, the job's retention is what matters. That's the case while it's
 	// attached to the job, and after that for as long as volume.Job names the job.
 	job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance))
-	keptWithJob := !volume.Detached || volume.Job != ""
+	keptWithJob := !volume.Purging && (!volume.Detached || volume.Job != "")
 	if err == nil && keptWithJob {
 		text = cmp.Or(jobRetentionText(job), text)
 	}

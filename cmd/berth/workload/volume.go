@@ -411,6 +411,8 @@ var listDetached = cli.Volumes.Where(&client.ListOptions{Detached: true}).
 // volumeRetentionText describes how long a volume will be kept, as a phrase that can follow "kept".
 func volumeRetentionText(v *model.Volume) string {
 	switch {
+	case v.KeepsBackups():
+		return "until " + output.ExpectedTime(v.BackupsKeptUntil)
 	case v.Policy == model.PolicyWithJob:
 		return "as long as the job"
 	case v.AwaitsNode && v.Policy != "retain":
