@@ -52,19 +52,26 @@ var (
 	// neverPersonal matches what programPath finds but an environment or a project needs. A project's hidden files are
 	// here because a notebook's home directory is also its working directory.
 	neverPersonal = regexp.MustCompile(`^(` + strings.Join([]string{
-		`\.(config|local|local/share|cache|cache/.*|nv)`,
+		`\.(config|local|local/share|cache|nv)`,
+		`\.cache/(huggingface|torch|pip|uv|pypoetry|conda|rattler)`,
 		`\.local/(bin|sbin|etc|include|lib|lib64|libexec|opt)`,
 		`\.local/share/(jupyter|man|fonts|bash-completion|nvim)`,
 		`\.(profile|bashrc|bash_(profile|login|logout|aliases)|z(shrc|shenv|profile|login)|[ck]?shrc|tcshrc|inputrc)`,
 		`\..*\.(sh|bash|zsh)`,
 		`\.(conda|condarc|mambarc|python-version|tool-versions|Rprofile|vim|vimrc|tmux\.conf)`,
-		`\.config/(fish|nvim|tmux|git|conda)`,
+		`\.config/(fish|nvim|tmux|git|conda|nvm|yarn|composer)`,
 		`\.(git|gitconfig|gitignore|gitattributes|gitmodules|github|dvc|ipynb_checkpoints|berth.*)`,
 	}, "|") + `)$`)
 
+	// alwaysPersonal matches what programPath finds and is personal even with a plugin or a large file in it. ~/.config
+	// isn't for software, and the others are the profiles and caches of browsers, editors and cloud drives.
+	alwaysPersonal = regexp.MustCompile(
+		`^\.(config/.+|(cache/)?(mozilla|thunderbird)|cache/(google-chrome|chromium|JetBrains|rclone))$`)
+
 	// personalName matches what's personal at the top of a directory that also has software or a cache.
 	personalName = regexp.MustCompile(
-		`(?i)^\.?(.*[._-])?(credentials?|secrets?|tokens?|auth|cookies|history|sessions?|chats?|logs?)` +
+		`(?i)^\.?(.*[._-])?(credentials?|secrets?|tokens?|auth|cookies|history|sessions?|chats?|logs?|` +
+			`undo|undodir|swap|backups?|viminfo|shada)` +
 			`(\.(json|jsonl|toml|ya?ml|ini|txt|xml|db|sqlite))?$|^\.env$`)
 
 	// assistantDir matches the directories of coding agents and editors, which keep their own program next to chats and
@@ -93,7 +100,10 @@ func isPersonal(name, home, stored string) bool {
 	case strings.Contains(inside, "/"):
 		return false // decided further up
 	case inside == "":
-		return !neverPersonal.MatchString(program) && hasFile(stored, hasContent) && !hasFile(stored, isSoftware)
+		if neverPersonal.MatchString(program) || !hasFile(stored, hasContent) {
+			return false
+		}
+		return alwaysPersonal.MatchString(program) || !hasFile(stored, isSoftware)
 	case assistantDir.MatchString(program):
 		return !assistantProgram.MatchString(inside) && hasFile(stored, hasContent)
 	case program == ".git" || program == ".local/bin":
