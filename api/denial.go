@@ -110,6 +110,13 @@ func (s *Service) auditDenial(ctx context.Context, caller access.Principal, acti
 	s.proposeDenial(ctx, caller, denial)
 }
 
+// AuditRefusal records cmd as denied, without proposing it. It's for a request that's refused only after it has looked
+// into somebody else's files.
+func (v *View) AuditRefusal(ctx context.Context, cmd state.Command) {
+	RequestOf(ctx).deniedByState.Store(true) // it needs no second record
+	v.proposeDenial(ctx, v.Caller, v.DenialOf(cmd))
+}
+
 // proposeDenial writes the audit record of a denied request. The request is denied either way, so a failure is only
 // logged.
 func (s *Service) proposeDenial(ctx context.Context, caller access.Principal, denial *state.RecordDenial) {

@@ -112,8 +112,12 @@ func detailsForAudit(v View, cmd Command) (d auditDetails, known bool) {
 		d.option("until", c.Until)
 	case *TransferInstance:
 		d.change("owner", orZero(instances.Get(v, "id", c.ID)).Owner, c.To)
+		d.option("allow_secrets", c.AllowSecrets)
+		d.option("delete_logins", c.DeleteLogins)
 	case *TransferVolumeOwnership:
 		d.change("owner", orZero(volumes.Get(v, "id", c.ID)).Owner, c.To)
+		d.option("allow_secrets", c.AllowSecrets)
+		d.option("delete_logins", c.DeleteLogins)
 	case *KeepVolume:
 		d.renameIf(c.Undo, "unkeep_volume")
 		d.option("until", c.Until)

@@ -32,6 +32,9 @@ type TransferInstance struct {
 	// ImageDigest identifies the private image that a node has stored for the new owner, if one is needed (see
 	// View.PlanImageTransfer).
 	ImageDigest string `cbor:"7,keyasint,omitempty"`
+	// AllowSecrets and DeleteLogins repeat the request's options, for the audit log.
+	AllowSecrets bool `cbor:"8,keyasint,omitempty" since:"2,optional"`
+	DeleteLogins bool `cbor:"9,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *TransferInstance) apply(t *entryTx) error {
@@ -361,6 +364,9 @@ type TransferVolumeOwnership struct {
 	To string `cbor:"2,keyasint"`
 	// ImageDigest is the image that was last used with the volume, or empty if the new owner doesn't get it.
 	ImageDigest string `cbor:"3,keyasint,omitempty"`
+	// AllowSecrets and DeleteLogins are as in TransferInstance.
+	AllowSecrets bool `cbor:"4,keyasint,omitempty" since:"2,optional"`
+	DeleteLogins bool `cbor:"5,keyasint,omitempty" since:"2,optional"`
 }
 
 func (c *TransferVolumeOwnership) apply(t *entryTx) error {

@@ -37,6 +37,8 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 			return nil, err
 		}
 
+		cmd.AllowSecrets = in.Body.AllowSecrets
+		cmd.DeleteLogins = in.Body.DeleteLogins
 		if api.RequestOf(ctx).IsCheck() {
 			return cmd, nil // a check doesn't scan files or copy the image
 		}
@@ -52,6 +54,7 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 		image = images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To)
 		if !in.Body.AllowSecrets {
 			if err := checkInstanceForSecrets(ctx, v, inst, cmd.Variables, image, in.Body); err != nil {
+				v.AuditRefusal(ctx, cmd)
 				return nil, err
 			}
 		}
@@ -65,6 +68,7 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 		// This can't be undone, so it comes last.
 		if in.Body.DeleteLogins {
 			if err := deleteLogins(ctx, v, inst.Name, transferredVolumes(v, inst)); err != nil {
+				v.AuditRefusal(ctx, cmd)
 				return nil, err
 			}
 		}
@@ -139,6 +143,9 @@ func transferVolumeOwnership(
 		ID:          volume.ID,
 		To:          in.Body.To,
 		ImageDigest: lastKnownRun(v, volume).Spec.ImageDigest,
+
+		AllowSecrets: in.Body.AllowSecrets,
+		DeleteLogins: in.Body.DeleteLogins,
 	}
 
 	if api.RequestOf(ctx).IsCheck() { // a check doesn't scan files or copy the image
@@ -152,11 +159,13 @@ func transferVolumeOwnership(
 	}
 	if !in.Body.AllowSecrets {
 		if err := checkVolumeForSecrets(ctx, v, volume, in.Body); err != nil {
+			v.AuditRefusal(ctx, cmd)
 			return nil, err
 		}
 	}
 	if in.Body.DeleteLogins {
 		if err := deleteLogins(ctx, v, "the volume for "+volume.Name, []*model.Volume{volume}); err != nil {
+			v.AuditRefusal(ctx, cmd)
 			return nil, err
 		}
 	}

@@ -79,6 +79,8 @@ func TestTransferHandsOverNoLogins(t *testing.T) {
 	if r := ben.berth("", "ls", "dev:/root/.ssh"); r.Code == 0 {
 		t.Errorf("the new owner lists the keys: %+v", r)
 	}
+	audit := strings.Join(strings.Fields(d.Run("admin", "audit", "--action", "transfer_instance")), " ")
+	wantText(t, audit, " denied", "ok owner: anna -> ben", "delete_logins")
 	ben.must("start", "dev", "--wait")
 	equal(t, "the new owner's view", ben.must("exec", "dev", "--", "sh", "-c", checkLoginsAndSoftware).Stdout, onlySoftware)
 }
