@@ -162,8 +162,8 @@ func detachedText(nodes []nodeState) string {
 	return fmt.Sprintf("; detached volumes use %s (delete them to free space)", words.Size(sum))
 }
 
-// sentenceAbout puts a subject in front of a description that starts with "has" or "is". The subject is the node's name
-// if there is only one, and the number of nodes otherwise.
+// sentenceAbout puts a subject in front of a description that starts with "has", "is", "isn't" or "doesn't". The subject
+// is the node's name if there is only one, and the number of nodes otherwise.
 func sentenceAbout(names []string, description string) string {
 	if len(names) == 1 {
 		return names[0] + " " + description
@@ -176,6 +176,10 @@ func sentenceAbout(names []string, description string) string {
 		plural = "have"
 	case "is":
 		plural = "are"
+	case "isn't":
+		plural = "aren't"
+	case "doesn't":
+		plural = "don't"
 	}
 	return fmt.Sprintf("%d nodes %s %s", len(names), plural, rest)
 }
