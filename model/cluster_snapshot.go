@@ -47,6 +47,8 @@ type RestoreResult struct {
 	DetachedVolumes   []string `json:"detached_volumes,omitempty" doc:"volumes created since the snapshot"`
 	RestoredInstances []string `json:"restored_instances"`
 
+	TransferredVolumes []string `json:"transferred_volumes,omitempty" doc:"volumes that changed owners since the snapshot; they stay with the new owner, so a restored instance doesn't get its files back"`
+
 	// Quarantined lists the containers that keep running even though their runs aren't in the snapshot.
 	Quarantined []StoppedRun `json:"quarantined"`
 }

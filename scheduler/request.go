@@ -89,6 +89,11 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	r.Shares = state.SharesOf(view, run.Workspace, owner, run.Spec.Shares)
 	r.Requirement.learnFromRefusal(view, run)
 
+	// A dry run has no instance yet, and names the volume that it would take over.
+	if inst == nil && run.Volume != "" {
+		return r.withVolume(view, &model.Instance{Volume: run.Volume}, now)
+	}
+
 	hasFiles := inst != nil && (inst.Volume != "" || inst.FromBackup != "")
 	mountsVolume := run.Spec.VolumePath != "" && run.Resources.StorageMiB != 0
 	if !hasFiles || !mountsVolume {

@@ -24,7 +24,11 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 
 	// A volume that's newer than the snapshot survives as a detached volume, if the snapshot has its workspace.
 	for v := range volumes.Scan(present.txn, "id") {
-		if saved.Volume(v.ID) != nil || v.Purging {
+		earlier := saved.Volume(v.ID)
+		if earlier != nil && earlier.Owner != v.Owner { // see restoreVolumeOwners
+			r.TransferredVolumes = append(r.TransferredVolumes, v.ID)
+		}
+		if earlier != nil || v.Purging {
 			continue
 		}
 		if saved.Workspace(v.Workspace) == nil {

@@ -103,6 +103,10 @@ func planInstance(
 		Preemptible: inst.Preemptible,
 		Resources:   inst.Resources,
 		Spec:        inst.Spec,
+		Volume:      cmd.Volume,
+	}
+	if old := v.Instance(replaced); old != nil && run.Volume == "" && v.CheckOwner(old) == nil {
+		run.Volume = old.Volume // its replacement takes it over
 	}
 	run.Size = inst.Size
 	placement := planPlacement(v, run, w, max(1, inst.Size))

@@ -119,6 +119,8 @@ func restoreSummary(r *model.RestoreResult) []string {
 	add(r.LostVolumes, "volume", "moved", ` to new workspace "restored"`)
 	add(r.DetachedVolumes, "volume", "detached", " (see berth volume ls)")
 	add(r.RestoredInstances, "deleted instance", "restored", "")
+	add(r.TransferredVolumes, "volume", "left with a new owner",
+		" (restored instances start empty; to give one back: berth transfer VOLUME --to USER)")
 	add(quarantined, "container", "quarantined", " (still running, GPUs unavailable)")
 	return lines
 }

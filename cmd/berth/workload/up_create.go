@@ -168,6 +168,11 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 
+	// Nor give up an instance for one that can't get at its files.
+	if old != nil && !u.noStart && plan.Placement.Reason == "waiting_for_volume" {
+		return model.Errorf(model.CodeConflict, "%s left unchanged: %s", old.Name, plan.Placement.Message)
+	}
+
 	if _, err := u.keepVolumeSize(ctx, a, cl, u.request.Volume, plan.Changes); err != nil {
 		return err
 	}
