@@ -116,6 +116,8 @@ func (l *lab) addPeople() {
 
 		l.must(admin, &state.UpdateWorkspace{
 			ID: w.id,
+			// By default, jobs with files pile up until somebody deletes them, which would hide a leak from checkGrowth.
+			KeepsJobFiles: new(false),
 			Limits: model.LimitChanges{
 				MaxConcurrentRuns: limit(0),
 				MonthlyRuns:       limit(0),
